@@ -81,19 +81,19 @@ pub use {
 #[doc(hidden)]
 pub const STANDARD_INPUT: &str = "/dev/stdin";
 
-/// Where something stands: file, line and column, both from 1.
+/// A location in a source file.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Place {
     /// The file, as the user would name it.
     pub file: Arc<PathBuf>,
-    /// From 1; 0 where only the file is known.
+    /// The line, counted from 1. It is 0 if only the file is known.
     pub line: u64,
-    /// From 1; 0 where only the line is known.
+    /// The column, counted from 1. It is 0 if the column is unknown.
     pub column: u64,
 }
 
 impl Place {
-    /// A file of which nothing more is known.
+    /// Returns the location of a whole file, without a line or a column.
     #[must_use]
     pub fn of_file(path: impl AsRef<Path>) -> Self {
         Self { file: Arc::new(path.as_ref().to_owned()), line: 0, column: 0 }
@@ -113,14 +113,14 @@ impl fmt::Display for Place {
     }
 }
 
-/// What names an object in a cluster.
+/// The kind, namespace and name that identify an object in a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct ObjectKey {
-    /// `Deployment`.
+    /// The kind, such as `Deployment`.
     pub kind: String,
-    /// Empty for objects without a namespace.
+    /// The namespace. It is empty for objects that have none.
     pub namespace: String,
-    /// `metadata.name`.
+    /// The value of `metadata.name`.
     pub name: String,
 }
 
@@ -138,8 +138,8 @@ impl fmt::Display for ObjectKey {
 pub struct Object {
     /// The whole object as JSON; namespaced objects always have `metadata.namespace`.
     pub json: Value,
-    /// JSON pointer (`/spec/template/spec/containers/0/image`) → where the field's key (or the
-    /// list's entry) stands.
+    /// The location of each field's key and of each list entry, by JSON pointer, such as
+    /// `/spec/template/spec/containers/0/image`.
     pub places: BTreeMap<String, Place>,
     /// Where the object begins.
     pub place: Place,
@@ -148,8 +148,9 @@ pub struct Object {
 /// Objects as `kubectl apply` would send them.
 #[derive(Clone, Debug, Default)]
 pub struct ManifestSet {
-    /// In the order of the source.
+    /// The objects, in the order of the source files.
     pub objects: Vec<Object>,
-    /// What is odd but not fatal: YAML 1.1 booleans, duplicates; one sentence each.
+    /// Warnings about input that is odd but not fatal, such as YAML 1.1 booleans and duplicates.
+    /// Each is one sentence.
     pub remarks: Vec<(Place, String)>,
 }

@@ -1,99 +1,124 @@
-//! A container that may use Redis: its settings, and where it may have further ones.
+//! A container that may be a client of Redis: its settings, and whether it may have further
+//! settings that the manifests do not show.
 
 use crate::manifest::{
     Container, Index,
     object::json,
     redis::roles::clients::settings::{self, Setting},
 };
+use serde_json::Value;
 
-/// The images of servers that take no address of a Redis from their variables.
-const NO_CLIENTS: &str = "adminer caddy cassandra certbot clickhouse-server cloudflared couchdb \
-                          elasticsearch haproxy httpd influxdb kafka kibana mailhog mailpit \
-                          mariadb meilisearch memcached minio mongo mongodb mysql nats neo4j \
-                          nginx opensearch pgadmin4 pgbouncer pgvector phpmyadmin postgis \
-                          postgres postgresql prometheus qdrant rabbitmq timescaledb traefik \
-                          typesense watchtower zookeeper";
+/// The images of servers that never read the address of a Redis from their variables.
+const NON_CLIENT_IMAGES: &str = "adminer caddy cassandra certbot clickhouse-server cloudflared \
+    couchdb elasticsearch haproxy httpd influxdb kafka kibana mailhog mailpit mariadb meilisearch \
+    memcached minio mongo mongodb mysql nats neo4j nginx opensearch pgadmin4 pgbouncer pgvector \
+    phpmyadmin postgis postgres postgresql prometheus qdrant rabbitmq timescaledb traefik \
+    typesense watchtower zookeeper";
 
-/// What shows that a container uses Redis, besides the variables of an env file. The weakest comes
-/// first.
+/// How strongly the manifests show that a container uses Redis, not counting the variables of an
+/// env file. The weakest variant comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Evidence {
     Nothing,
-    /// It is a worker, or has another setting for Redis.
+    /// The container is a worker, or has another setting for Redis.
     Likely,
-    /// It depends on Redis.
+    /// The container's Compose service depends on Redis.
     Written,
 }
 
-/// A setting that a container gets with all others of an env file, ConfigMap or Secret.
+/// The context of a setting that a container gets as part of a bundle. A bundle is an env file,
+/// ConfigMap or Secret from which the container takes all variables, needed or not.
 #[derive(Clone, Debug)]
 pub(super) struct Bundled {
+    /// The bundles that hold the setting.
     pub(super) bundles: Vec<String>,
-    /// Its Dockerfile, or its image without the tag.
+    /// Identifies the container's program: its Dockerfile, or else its image without the tag.
     pub(super) program: String,
     pub(super) evidence: Evidence,
 }
 
+/// A container, with the settings in which it may have the address of a Redis.
 pub(super) struct Client<'c> {
     pub(super) container: &'c Container<'c>,
     pub(super) settings: Vec<Setting>,
+    /// The result of [`has_hidden_settings`].
     pub(super) has_hidden_settings: bool,
 }
 
 impl<'c> Client<'c> {
     pub(super) fn of(set: &Index<'_>, container: &'c Container<'c>) -> Self {
         let mut settings = settings::of(set, container);
-        if settings.iter().any(Setting::is_bundled) {
-            let image = container.image();
-            let is_no_client = !container.workload.object.is_built()
-                && NO_CLIENTS.split(' ').any(|name| name == image.base());
-            settings.retain(|setting| !is_no_client || !setting.is_bundled());
+        if settings.iter().any(Setting::is_bundled) && has_non_client_image(container) {
+            settings.retain(|setting| !setting.is_bundled());
         }
+
         Self { container, settings, has_hidden_settings: has_hidden_settings(set, container) }
     }
 
-    /// Whether it is built from the project's code or mounts files. Either may add to an address.
+    /// Whether the container is built from the project's code or mounts files. Either may supply
+    /// the parts that an address lacks.
     pub(super) fn has_own_files(&self) -> bool {
         self.container.workload.object.is_built()
-            || volumes(self.container).any(|volume| {
-                ["configMap", "secret", "projected", "hostPath"]
-                    .iter()
-                    .any(|kind| volume.get(kind).is_some())
-                    || json::text(volume, "/persistentVolumeClaim/claimName").starts_with("folder-")
-            })
+            || mounted_volumes(self.container).any(has_project_files)
     }
 
-    /// Whether a setting of any name may give it this port.
+    /// Whether any setting, whatever its name, may give the container this port.
     pub(super) fn may_know_port(&self, port: u16) -> bool {
         let port = port.to_string();
-        let may_be_it = |setting: &Setting| {
-            setting
-                .known()
-                .map_or_else(|| setting.has_word(&["port"]), |value| value.trim() == port)
-        };
-        self.has_hidden_settings || self.settings.iter().any(may_be_it)
+        self.has_hidden_settings
+            || self.settings.iter().any(|setting| may_hold_port(setting, &port))
     }
 }
 
-fn volumes<'c>(container: &'c Container<'c>) -> impl Iterator<Item = &'c serde_json::Value> {
-    container
-        .items("volumeMounts")
-        .filter_map(|(_, mount)| Some(container.workload.volume(json::text(mount, "/name"))?.1))
+fn has_non_client_image(container: &Container<'_>) -> bool {
+    let image = container.image();
+    !container.workload.object.is_built()
+        && NON_CLIENT_IMAGES.split(' ').any(|name| name == image.base())
 }
 
-/// Whether a container gets variables or secret files that no file holds.
+fn may_hold_port(setting: &Setting, port: &str) -> bool {
+    match setting.known() {
+        Some(value) => value.trim() == port,
+        None => setting.has_word(&["port"]),
+    }
+}
+
+fn mounted_volumes<'c>(container: &'c Container<'c>) -> impl Iterator<Item = &'c Value> {
+    container
+        .items("volumeMounts")
+        .filter_map(|(_, mount)| container.workload.volume(json::text(mount, "/name")))
+        .map(|(_, volume)| volume)
+}
+
+/// Whether a volume brings files with it, and does not start empty.
+fn has_project_files(volume: &Value) -> bool {
+    let kinds_with_files = ["configMap", "secret", "projected", "hostPath"];
+    let claim = json::text(volume, "/persistentVolumeClaim/claimName");
+    kinds_with_files.iter().any(|kind| volume.get(kind).is_some()) || claim.starts_with("folder-")
+}
+
+/// Whether a container gets variables or secret files whose content is not in the manifests.
 pub(super) fn has_hidden_settings(set: &Index<'_>, container: &Container<'_>) -> bool {
     let object = container.workload.object;
     let is_missing =
         |kind, name: &str| !name.is_empty() && set.named(kind, object.namespace(), name).is_none();
-    let annotations =
-        json::map(&object.json, &format!("{}/metadata/annotations", container.workload.template));
-    container.items("envFrom").any(|(_, from)| {
-        is_missing("Secret", json::text(from, "/secretRef/name"))
-            || is_missing("ConfigMap", json::text(from, "/configMapRef/name"))
-    }) || volumes(container).any(|volume| {
-        is_missing("Secret", json::text(volume, "/secret/secretName"))
-            || volume.get("csi").is_some()
-    }) || annotations.keys().any(|name| name.contains("vault"))
-        || object.lacks_env_file()
+
+    for (_, source) in container.items("envFrom") {
+        let secret = json::text(source, "/secretRef/name");
+        let config_map = json::text(source, "/configMapRef/name");
+        if is_missing("Secret", secret) || is_missing("ConfigMap", config_map) {
+            return true;
+        }
+    }
+
+    for volume in mounted_volumes(container) {
+        let secret = json::text(volume, "/secret/secretName");
+        if is_missing("Secret", secret) || volume.get("csi").is_some() {
+            return true;
+        }
+    }
+
+    let pointer = format!("{}/metadata/annotations", container.workload.template);
+    let uses_vault = json::map(&object.json, &pointer).keys().any(|name| name.contains("vault"));
+    uses_vault || object.lacks_env_file()
 }

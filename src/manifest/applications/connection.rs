@@ -1,17 +1,17 @@
-//! Makes a connection of what a container is configured with: how to try it, and what the manifests
-//! show to be wrong with it.
+//! Turns a Redis address in a container's settings into a connection.
+//!
+//! A connection records two things: how a test client can connect in the same way (its [`Dial`]),
+//! and the [`Fault`] that the manifests show, if any.
 
 use super::{
     client::{Bundled, Client},
-    destination::{Destination, Entrance, Found, Network},
+    destination::{Destination, Entrance, Found, Network, REDIS_PORT, SENTINEL_PORT},
     fault::{Fault, FaultKind},
-    login,
-    login::Login,
-    policies,
-    policies::{Access, PluginPolicy},
+    login::{self, ConfiguredLogin, Login},
+    policies::{self, Access, PluginPolicy},
 };
 use crate::manifest::{
-    ObjectKey, Place, Source, Workload,
+    Index, Object, ObjectKey, Place, Source, Workload,
     object::index::leads_to,
     redis::roles::{
         Redis,
@@ -25,12 +25,13 @@ use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
 /// Words in the names of Services and variables that are meant for reading.
-const FOR_READERS: [&str; 6] = ["read", "reader", "readonly", "replica", "ro", "slave"];
+const READER_WORDS: [&str; 6] = ["read", "reader", "readonly", "replica", "ro", "slave"];
 
+/// Whether the name of a Service or a variable says that it is meant for reading only.
 pub(crate) fn is_for_readers(name: &str) -> bool {
     name.to_lowercase()
         .split(['-', '_', '.'])
-        .any(|word| FOR_READERS.contains(&word.trim_end_matches('s')))
+        .any(|word| READER_WORDS.contains(&word.trim_end_matches('s')))
 }
 
 /// The end of a connection that still has the settings from before an upgrade.
@@ -40,47 +41,51 @@ pub(crate) enum Outdated {
     Redis,
 }
 
-/// What one or more workloads are configured with to reach a Redis.
+/// The way in which one or more workloads are configured to reach a Redis.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
-    /// `Deployment shop/web`, or `service web`.
+    /// The workloads as reports name them: `Deployment shop/web`, or `service web`.
     pub(crate) clients: Vec<String>,
-    /// Those of them that have nothing but an env file which other programs have too.
+    /// The clients whose only sign of using Redis is an env file that other programs have too.
     pub(crate) doubtful: BTreeSet<String>,
-    /// The first of `clients`.
+    /// The key of the first client.
     pub(crate) workload: ObjectKey,
+    /// The labels of the first client's pods.
     pub(crate) labels: Map<String, Value>,
-    /// `REDIS_URL`.
+    /// The name of the setting that holds the address, such as `REDIS_URL`.
     pub(crate) setting: String,
     pub(crate) place: Place,
-    /// Hosts and ports as they are written.
+    /// The hosts and ports as they are written.
     pub(crate) address: String,
-    /// The Redis workloads that it reaches or is meant for.
+    /// The Redis workloads that the connection reaches or is meant to reach.
     pub(super) redis: Vec<ObjectKey>,
-    /// `None` if it cannot be tried.
+    /// `None` if a test cannot try the connection.
     pub(crate) dial: Option<Dial>,
     pub(crate) fault: Option<Fault>,
     pub(crate) sources: Sources,
-    /// What the manifests do not show.
+    /// Why the manifests do not show whether the connection, or a part of it, works.
     pub(crate) unknown: Option<String>,
-    /// It may block the connection, and no run enforces it.
+    /// A network plugin's policy that may block the connection. No run enforces it.
     pub(crate) plugin_policy: Option<PluginPolicy>,
+    /// Whether the address leads outside the manifests.
     pub(crate) is_external: bool,
-    /// All its clients only form the Cluster, and use no data.
+    /// Whether all clients only form the Redis Cluster, and use no data.
     pub(crate) is_of_setup: bool,
+    /// `None` if the setting is written for this container alone.
     pub(super) bundled: Option<Bundled>,
-    /// It has a fault, and only an env file that it shares with a client suggests that it uses
-    /// Redis.
+    /// Whether the connection has a fault while the workload may not use Redis at all: the only
+    /// sign is an env file that the workload shares with a client.
     pub(crate) is_assumed: bool,
-    /// Set if it exists only between an upgrade and the next restart of that end.
+    /// Set if the connection exists only between an upgrade and the next restart of that end.
     pub(crate) outdated: Option<Outdated>,
-    /// At an upgrade, the logins with which its clients reached a Redis before.
+    /// In an upgrade, the logins with which the clients reached a Redis before.
     pub(crate) old_logins: Vec<Login>,
 }
 
-/// How a test client makes the same connection.
+/// The parameters with which a test client makes the same connection as an application.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Dial {
+    /// The fully qualified host names, each with its port.
     pub(crate) hosts: Vec<(String, u16)>,
     pub(crate) service: ObjectKey,
     /// The workload that answers.
@@ -89,56 +94,115 @@ pub(crate) struct Dial {
     pub(crate) database: u32,
     pub(crate) tls: bool,
     pub(crate) login: Login,
-    /// The client has no other address to write to.
+    /// Whether the client writes through this connection, because it has no other address for that.
     pub(crate) writes: bool,
-    /// The client's namespace and [`policies::class`], if policies decide.
+    /// The client's namespace and its [`policies::class`]. `None` unless NetworkPolicies decide
+    /// whether the connection works.
     pub(crate) pod: Option<(String, Vec<bool>)>,
 }
 
+/// The way by which a client gets to Redis.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Via {
     Service,
+    /// The client names a single pod.
     Pod,
     Proxy,
-    Sentinels { master: Option<String>, login: Login },
+    /// The client asks Sentinels for the master. `login` is its login for the Sentinels.
+    Sentinels {
+        master: Option<String>,
+        login: Login,
+    },
 }
 
-impl Via {
-    fn of(
-        configured: &Configured<'_>,
-        login: &Login,
-        found: &Found<'_>,
-        entrance: Option<&Entrance<'_>>,
-    ) -> Self {
-        match entrance {
-            Some(entrance) if entrance.is_sentinel() => {
-                let password = configured
-                    .sentinel_password
-                    .and_then(Setting::known)
-                    .filter(|text| *login != Login::Ours && !text.is_empty());
-                let login = password
-                    .map_or(Login::Ours, |text| Login::Given { user: None, password: text.into() });
-                Self::Sentinels { master: configured.address.master.clone(), login }
+/// Compares the port of an address with the ports of the Service that it leads to.
+#[derive(Clone, Copy)]
+struct PortMatch<'s> {
+    /// The port that the client connects to. `None` for a bare host name.
+    requested: Option<u16>,
+    /// The default port for this kind of address.
+    default: u16,
+    /// The best entrance at the requested port, or at any port if none is requested.
+    exact: Option<Entrance<'s>>,
+    /// The best entrance at any port.
+    nearest: Option<Entrance<'s>>,
+}
+
+impl<'s> PortMatch<'s> {
+    fn new(set: &Index<'_>, configured: &Configured<'_>, service: &Found<'s>) -> Self {
+        let address = &configured.address;
+        let default = default_port(address.has_sentinels);
+        let requested = service.port.or(address.is_url.then_some(default));
+
+        let mut entrances = service.entrances(set);
+        entrances.sort_by_key(|entrance| {
+            let has_other_role = entrance.is_sentinel() != address.has_sentinels;
+            let has_other_tls = address.tls.is_some_and(|tls| tls != entrance.tls);
+            (has_other_role, has_other_tls, entrance.port != default)
+        });
+
+        let nearest = entrances.first().copied();
+        let exact = match requested {
+            Some(port) => entrances.into_iter().find(|entrance| entrance.port == port),
+            None => nearest,
+        };
+        Self { requested, default, exact, nearest }
+    }
+}
+
+/// The way from an address through a Service to a Redis.
+struct RouteToRedis<'a> {
+    /// The Services of all hosts of the address.
+    services: &'a [Found<'a>],
+    /// The first of them, which is the one that is checked.
+    service: &'a Found<'a>,
+    ports: PortMatch<'a>,
+    /// The workload that answers: a Redis, a Sentinel or a proxy.
+    server: &'a ObjectKey,
+    /// The first Redis behind that workload.
+    redis: &'a Redis,
+}
+
+impl RouteToRedis<'_> {
+    fn via(&self, configured: &Configured<'_>, login: &Login) -> Via {
+        match self.ports.exact {
+            Some(entrance) if entrance.is_sentinel() => Via::Sentinels {
+                master: configured.address.master.clone(),
+                login: sentinel_login(configured, login),
+            },
+            Some(Entrance { server: None, .. }) => Via::Proxy,
+            _ if self.service.is_pinned => Via::Pod,
+            _ => Via::Service,
+        }
+    }
+
+    /// Whether the address always leads to the same Redis pod.
+    fn leads_to_one_pod(&self, via: &Via) -> bool {
+        if self.services.len() != 1 {
+            return false;
+        }
+
+        match via {
+            Via::Pod => true,
+            Via::Service => {
+                self.service.servers.len() == 1 && self.redis.server.replicas == Some(1)
             }
-            Some(Entrance { server: None, .. }) => Self::Proxy,
-            _ if found.is_pinned => Self::Pod,
-            _ => Self::Service,
+            Via::Proxy | Via::Sentinels { .. } => false,
         }
     }
 }
 
 impl Connection {
+    /// Returns a connection whose address has not been resolved yet.
     pub(super) fn new(workload: &Workload<'_>, setting: &Setting, address: String) -> Self {
+        let setting_name =
+            if setting.name.is_empty() { "an argument".into() } else { setting.name.clone() };
         Self {
             clients: vec![workload.object.subject()],
             doubtful: BTreeSet::new(),
             workload: workload.object.key(),
             labels: workload.labels().clone(),
-            setting: if setting.name.is_empty() {
-                "an argument".into()
-            } else {
-                setting.name.clone()
-            },
+            setting: setting_name,
             place: setting.place.clone(),
             address,
             redis: Vec::new(),
@@ -156,7 +220,7 @@ impl Connection {
         }
     }
 
-    /// `Deployment shop/web and 2 more`.
+    /// Describes the clients for a report: `Deployment shop/web and 2 more`.
     pub(crate) fn client(&self) -> String {
         match &self.clients[..] {
             [first, _, ..] => format!("{first} and {} more", self.clients.len() - 1),
@@ -164,103 +228,67 @@ impl Connection {
         }
     }
 
-    /// `None` if the address has nothing to do with a Redis.
+    /// Resolves and checks one address of a client. Returns `None` if the address has nothing to do
+    /// with a Redis.
     pub(super) fn of(
         network: &Network<'_>,
         client: &Client<'_>,
         configured: &Configured<'_>,
     ) -> Option<Self> {
-        let (workload, address) = (&client.container.workload, &configured.address);
-        let shown = |(host, port): &(String, Option<u16>)| {
-            format!(
-                "{}{}",
-                network.written(host, workload.object),
-                port.map(|port| format!(":{port}")).unwrap_or_default()
-            )
-        };
-        let shown = address.hosts.iter().map(shown).collect::<Vec<_>>().join(",");
-        let bundled = client.bundled(network, configured.setting);
+        let workload = &client.container.workload;
+        let address = written_address(network, workload.object, configured);
         let mut connection = Self {
             sources: configured.sources.clone(),
-            bundled,
-            ..Self::new(workload, configured.setting, shown)
+            bundled: client.bundled(network, configured.setting),
+            ..Self::new(workload, configured.setting, address)
         };
-        if let Some(flaw) = address.flaw {
+
+        if let Some(flaw) = configured.address.flaw {
+            let source = Source::inferred("its library refuses such a URL, as most do");
             connection.address.clear();
-            connection.blame(
-                FaultKind::Url,
-                flaw,
-                Source::inferred("its library refuses such a URL, as most do"),
-            );
+            connection.report_fault(FaultKind::Url, flaw, source);
             return Some(connection);
         }
-        let (mut found, mut others) = (Vec::new(), Vec::new());
-        for (host, port) in &address.hosts {
+
+        let mut services = Vec::new();
+        let mut other_destinations = Vec::new();
+        for (host, port) in &configured.address.hosts {
             match network.resolve(host, *port, workload) {
-                Destination::Found(service) => found.push(service),
-                other => others.push(other),
+                Destination::Found(service) => services.push(service),
+                destination => other_destinations.push(destination),
             }
         }
-        if !found.is_empty() {
-            found.sort_by_key(|found| found.obstacle.is_some());
-            return connection.reach(network, client, configured, &found).map(|()| connection);
+
+        if !services.is_empty() {
+            services.sort_by_key(|service| service.obstacle.is_some());
+            return connection.with_services(network, client, configured, &services);
         }
-        let keys =
-            |all: &[&Redis]| all.iter().map(|redis| redis.server.id.workload.clone()).collect();
-        match others.into_iter().next().filter(|_| configured.is_redis)? {
-            Destination::Loopback { .. } if network.servers.contains_key(&connection.workload) => {
-                connection.redis = keys(&network.redis_behind(&connection.workload));
-                connection.unknown = Some("it stays inside its pod".into());
-            }
-            Destination::Loopback { .. } if workload.containers().count() > 1 => return None,
-            Destination::Loopback { .. }
-                if configured.setting.is_in_file && may_be_unused_default(network, client) =>
-            {
-                return None;
-            }
-            Destination::Loopback { is_of_host: false } => {
-                connection.blame(
-                    FaultKind::Host,
-                    "this is the client's own container",
-                    Source::inferred("its image runs no Redis of its own"),
-                );
-            }
-            Destination::Loopback { .. } if workload.object.is_of_compose() => {
-                connection.blame(
-                    FaultKind::Port,
-                    "no service publishes this port",
-                    Source::inferred("the host runs no Redis of its own"),
-                );
-            }
-            Destination::Missing { why, namespace, source } => {
-                connection.blame(FaultKind::Host, why, source);
-                connection.redis = keys(network.redis_in(&namespace));
-            }
-            Destination::Unknown(why) => connection.unknown = Some(why),
-            Destination::External | Destination::Loopback { .. } | Destination::Found(_) => {
-                connection.is_external = true;
-            }
+        if !configured.is_redis {
+            return None;
         }
-        Some(connection)
+        let destination = other_destinations.into_iter().next()?;
+        connection.with_other_destination(network, client, configured, destination)
     }
 
-    /// `None` unless a switch keeps the application from a Redis of the set.
+    /// Returns a connection with a fault if a switch such as `redis.enabled: false` keeps the
+    /// application from using a Redis of the set.
     pub(super) fn switched_off(
         network: &Network<'_>,
         client: &Client<'_>,
         configured: &Configured<'_>,
     ) -> Option<Self> {
-        let Setting { name, place, source, is_in_file, .. } = configured.switched_off_by?;
+        let switch = configured.switched_off_by?;
         let connection =
             Self::of(network, client, configured).filter(|connection| connection.dial.is_some())?;
-        let is_final = !(*is_in_file && client.has_hidden_settings);
-        let source =
-            source.clone().max(Source::written_if(is_final, "no other setting overrides this one"));
+
+        let may_be_overridden = switch.is_in_file && client.has_hidden_settings;
+        let finality =
+            Source::written_if(!may_be_overridden, "no other setting overrides this one");
         let fault = Fault {
             kind: FaultKind::SwitchedOff,
-            why: format!("{name} switches it off"),
-            place: place.clone(),
-            source,
+            why: format!("{} switches it off", switch.name),
+            place: switch.place.clone(),
+            source: switch.source.clone().max(finality),
         };
         Some(Self {
             dial: None,
@@ -276,213 +304,254 @@ impl Connection {
         self.fault.as_ref().is_some_and(|fault| fault.kind == kind)
     }
 
-    fn blame(&mut self, kind: FaultKind, why: impl Into<String>, source: Source) {
+    /// Adds a fault at the location of the address.
+    fn report_fault(&mut self, kind: FaultKind, why: impl Into<String>, source: Source) {
         self.add_fault(Fault { kind, why: why.into(), place: self.place.clone(), source });
     }
 
-    /// The first fault counts, but a guess hides no fault that the files prove.
+    /// Keeps the first fault, unless that is a guess and the files prove the new one.
     fn add_fault(&mut self, fault: Fault) {
-        if self
-            .fault
-            .as_ref()
-            .is_none_or(|first| !self.sources.prove(first) && self.sources.prove(&fault))
-        {
+        let takes_precedence = match &self.fault {
+            Some(first) => !self.sources.prove(first) && self.sources.prove(&fault),
+            None => true,
+        };
+        if takes_precedence {
             self.fault = Some(fault);
         }
     }
 
-    /// Completes a connection whose hosts are Services of the set.
-    fn reach(
-        &mut self,
+    /// Completes a connection none of whose hosts is a Service of the set. Returns `None` if the
+    /// address should be ignored.
+    fn with_other_destination(
+        mut self,
         network: &Network<'_>,
         client: &Client<'_>,
         configured: &Configured<'_>,
-        found: &[Found<'_>],
-    ) -> Option<()> {
-        let (set, address, first) = (network.set, &configured.address, &found[0]);
-        let entrances = first.entrances(set);
-        let usual_port = if address.has_sentinels { 26379 } else { 6379 };
-        let port = first.port.or(address.is_url.then_some(usual_port));
-        let rank = |entrance: &&Entrance<'_>| {
-            (
-                entrance.is_sentinel() != address.has_sentinels,
-                address.tls.is_some_and(|tls| tls != entrance.tls),
-                entrance.port != usual_port,
-            )
-        };
-        let (nearest, exact) = (
-            entrances.iter().min_by_key(rank),
-            entrances
-                .iter()
-                .filter(|entrance| port.is_none_or(|port| port == entrance.port))
-                .min_by_key(rank),
-        );
-        (configured.is_redis || exact.is_some()).then_some(())?;
-        let server = exact
-            .or(nearest)
-            .map(|entrance| entrance.workload)
-            .or_else(|| Some(&first.servers.first()?.0.id.workload))?;
-        let behind = network
-            .proxies
-            .get(server)
-            .filter(|_| exact.is_none_or(|entrance| entrance.server.is_none()));
-        let all: Vec<&Redis> = behind
-            .map_or(std::slice::from_ref(server), |proxy| &proxy.backends)
-            .iter()
-            .flat_map(|key| network.redis_behind(key))
-            .collect();
-        self.redis = all.iter().map(|redis| redis.server.id.workload.clone()).collect();
-        let (redis, name) = (*all.first()?, first.service.written_name());
-        if let Some((why, source)) = &first.obstacle {
-            self.blame(FaultKind::Blocked, why, source.clone());
-            return Some(());
+        destination: Destination<'_>,
+    ) -> Option<Self> {
+        let workload = &client.container.workload;
+        match destination {
+            Destination::Loopback { .. } if network.servers.contains_key(&self.workload) => {
+                self.redis = workload_keys(&network.redis_behind(&self.workload));
+                self.unknown = Some("it stays inside its pod".into());
+            }
+            Destination::Loopback { .. } if workload.containers().count() > 1 => return None,
+            Destination::Loopback { .. }
+                if configured.setting.is_in_file && may_be_unused_default(network, client) =>
+            {
+                return None;
+            }
+            Destination::Loopback { is_of_host: false } => {
+                let source = Source::inferred("its image runs no Redis of its own");
+                self.report_fault(FaultKind::Host, "this is the client's own container", source);
+            }
+            Destination::Loopback { .. } if workload.object.is_of_compose() => {
+                let source = Source::inferred("the host runs no Redis of its own");
+                self.report_fault(FaultKind::Port, "no service publishes this port", source);
+            }
+            Destination::Missing { why, namespace, source } => {
+                self.report_fault(FaultKind::Host, why, source);
+                self.redis = workload_keys(network.redis_in(&namespace));
+            }
+            Destination::Unknown(why) => self.unknown = Some(why),
+            Destination::External | Destination::Loopback { .. } | Destination::Found(_) => {
+                self.is_external = true;
+            }
         }
-        if exact.is_none() && !first.has_known_ports(network)
-            || network.servers.contains_key(&self.workload)
-        {
+        Some(self)
+    }
+
+    /// Completes a connection whose hosts are Services of the set, at least one. Returns `None` if
+    /// the address is not meant for a Redis, or if no Redis is behind the Service.
+    fn with_services(
+        mut self,
+        network: &Network<'_>,
+        client: &Client<'_>,
+        configured: &Configured<'_>,
+        services: &[Found<'_>],
+    ) -> Option<Self> {
+        let service = &services[0];
+        let ports = PortMatch::new(network.set, configured, service);
+        if !configured.is_redis && ports.exact.is_none() {
+            return None;
+        }
+
+        let server = match ports.exact.or(ports.nearest) {
+            Some(entrance) => entrance.workload,
+            None => &service.servers.first()?.server.id.workload,
+        };
+        let reached = reached_redis(network, server, ports.exact);
+        self.redis = workload_keys(&reached);
+        let redis = *reached.first()?;
+
+        if let Some(obstacle) = &service.obstacle {
+            self.report_fault(FaultKind::Blocked, &obstacle.why, obstacle.source.clone());
+            return Some(self);
+        }
+
+        let is_port_unknown = ports.exact.is_none() && !service.has_known_ports(network);
+        if is_port_unknown || network.servers.contains_key(&self.workload) {
             self.unknown = Some(
                 "the manifests do not show what answers at its port, or it is in the pod of Redis"
                     .into(),
             );
-            return Some(());
+            return Some(self);
         }
-        if exact.is_none() {
-            let known = nearest.map_or_else(
-                || "no port of it does: check its `targetPort`".into(),
-                |entrance| format!("port {} does", entrance.port),
-            );
-            self.blame(
-                FaultKind::Port,
-                format!(
-                    "port {} of {name} does not lead to Redis; {known}",
-                    port.unwrap_or(usual_port)
-                ),
-                Source::Written,
-            );
+
+        let route = RouteToRedis { services, service, ports, server, redis };
+        self.dial = Some(self.check_route(network, client, configured, &route));
+        Some(self)
+    }
+
+    /// Checks the port, the network policies, the login, the database and the target of writes.
+    /// Returns the parameters with which a test tries the connection.
+    fn check_route(
+        &mut self,
+        network: &Network<'_>,
+        client: &Client<'_>,
+        configured: &Configured<'_>,
+        route: &RouteToRedis<'_>,
+    ) -> Dial {
+        let workload = &client.container.workload;
+        let service = route.service.service;
+        let entrance = route.ports.exact;
+
+        let tls = configured.address.tls.unwrap_or(entrance.is_some_and(|entrance| entrance.tls));
+        match &entrance {
+            None => self.report_wrong_port(route),
+            Some(entrance) if route.service.has_known_ports(network) => {
+                if route.ports.requested.is_none() {
+                    self.check_default_port(client, entrance);
+                }
+                self.check_tls(entrance, tls);
+            }
+            Some(_) => {}
         }
-        let tls = address.tls.unwrap_or(exact.is_some_and(|entrance| entrance.tls));
-        if let Some(entrance) = exact.filter(|_| first.has_known_ports(network)) {
-            self.check_entrance(client, entrance, port.is_some(), tls);
-        }
-        let (login, unknown) = login::read(set, configured, client, redis);
+
+        let ConfiguredLogin { login, why_unknown } =
+            login::read(network.set, configured, client, route.redis);
         if login == Login::Anonymous {
             self.sources.password = login::absence(configured, client);
         }
-        let mut dial = Dial {
-            hosts: Vec::new(),
-            service: first.service.key(),
-            server: server.clone(),
-            database: address.database.unwrap_or(0),
-            writes: client.container.workload.lasts()
-                && !is_for_readers(&self.setting)
-                && !is_for_readers(name),
-            via: Via::of(configured, &login, first, exact),
+        self.unknown = why_unknown;
+
+        let pod = entrance
+            .and_then(|entrance| self.check_policies(network.set, workload, service, &entrance));
+
+        let via = route.via(configured, &login);
+        let database = configured.address.database.unwrap_or(0);
+        if via != Via::Proxy {
+            if let Some(fault) = login::fault(network, &login, configured, route.redis) {
+                self.add_fault(fault);
+            }
+            self.check_database(database, route.redis);
+        }
+
+        let is_for_reading =
+            is_for_readers(&self.setting) || is_for_readers(service.written_name());
+        let writes = workload.lasts() && !is_for_reading;
+        if writes && route.leads_to_one_pod(&via) && network.fails_over(route.redis) {
+            let why = "it writes to one Redis, which is a replica after a failover";
+            self.report_fault(FaultKind::Replica, why, Source::Written);
+        }
+
+        Dial {
+            hosts: self.hosts_to_dial(route),
+            service: service.key(),
+            server: route.server.clone(),
+            via,
+            database,
             tls,
             login,
-            pod: None,
-        };
-        self.unknown = unknown;
-        dial.pod = exact.and_then(|entrance| {
-            self.pass_policies(network, &client.container.workload, first, entrance)
-        });
-        if dial.via != Via::Proxy {
-            login::fault(network, &dial.login, configured, redis)
-                .into_iter()
-                .for_each(|fault| self.add_fault(fault));
-            self.check_database(dial.database, redis);
+            writes,
+            pod,
         }
-        let is_one_pod = dial.via == Via::Pod
-            || dial.via == Via::Service
-                && first.servers.len() == 1
-                && redis.server.replicas == Some(1);
-        if dial.writes && is_one_pod && found.len() == 1 && network.fails_over(redis) {
-            self.blame(
-                FaultKind::Replica,
-                "it writes to one Redis, which is a replica after a failover",
-                Source::Written,
-            );
-        }
-        // A run tries the fault that is reported.
-        let exact =
-            exact.filter(|_| self.fault.as_ref().is_none_or(|fault| fault.kind != FaultKind::Port));
-        let port = port.or(exact.map(|entrance| entrance.port)).unwrap_or(usual_port);
-        dial.hosts =
-            found.iter().map(|found| (found.host.clone(), found.port.unwrap_or(port))).collect();
-        self.dial = Some(dial);
-        Some(())
     }
 
-    fn check_entrance(
-        &mut self,
-        client: &Client<'_>,
-        entrance: &Entrance<'_>,
-        has_port: bool,
-        tls: bool,
-    ) {
-        let (port, usual) = (entrance.port, if entrance.is_sentinel() { 26379 } else { 6379 });
-        if !has_port && port != usual && !client.may_know_port(port) {
-            self.sources.port =
-                Source::inferred("the application has no port in its code or its files");
-            self.blame(
-                FaultKind::Port,
-                format!("it names no port, so it connects to {usual}, and Redis is at {port}"),
-                Source::Written,
-            );
+    /// Returns [`Dial::hosts`].
+    fn hosts_to_dial(&self, route: &RouteToRedis<'_>) -> Vec<(String, u16)> {
+        let ports = &route.ports;
+        let port = match (ports.requested, ports.exact) {
+            (Some(port), _) => port,
+            // If the port is the fault, a run must try the wrong port, so as to show that fault.
+            (None, Some(entrance)) if !self.has_fault(FaultKind::Port) => entrance.port,
+            (None, _) => ports.default,
+        };
+
+        let services = route.services.iter();
+        services.map(|service| (service.host.clone(), service.port.unwrap_or(port))).collect()
+    }
+
+    fn report_wrong_port(&mut self, route: &RouteToRedis<'_>) {
+        let port = route.ports.requested.unwrap_or(route.ports.default);
+        let name = route.service.service.written_name();
+        let advice = match route.ports.nearest {
+            Some(entrance) => format!("port {} does", entrance.port),
+            None => "no port of it does: check its `targetPort`".into(),
+        };
+
+        let why = format!("port {port} of {name} does not lead to Redis; {advice}");
+        self.report_fault(FaultKind::Port, why, Source::Written);
+    }
+
+    /// Checks that a client whose address has no port finds Redis anyway.
+    fn check_default_port(&mut self, client: &Client<'_>, entrance: &Entrance<'_>) {
+        let port = entrance.port;
+        let default = default_port(entrance.is_sentinel());
+        if port == default || client.may_know_port(port) {
+            return;
         }
-        if entrance.tls != tls {
-            let why = if tls {
-                "it uses TLS, and this port does not"
-            } else {
-                "this port needs TLS, and it uses none"
-            };
-            self.blame(FaultKind::Tls, why, Source::Written);
+
+        self.sources.port =
+            Source::inferred("the application has no port in its code or its files");
+        let why = format!("it names no port, so it connects to {default}, and Redis is at {port}");
+        self.report_fault(FaultKind::Port, why, Source::Written);
+    }
+
+    fn check_tls(&mut self, entrance: &Entrance<'_>, client_uses_tls: bool) {
+        if entrance.tls == client_uses_tls {
+            return;
         }
+
+        let why = if client_uses_tls {
+            "it uses TLS, and this port does not"
+        } else {
+            "this port needs TLS, and it uses none"
+        };
+        self.report_fault(FaultKind::Tls, why, Source::Written);
     }
 
     fn check_database(&mut self, database: u32, redis: &Redis) {
-        let (name, default) =
-            if redis.is_cluster() { ("cluster-databases", "1") } else { ("databases", "16") };
-        let count =
-            redis.server.config.value(name).or(redis.hidden_start.is_none().then_some(default));
-        let count = count
-            .filter(|_| redis.server.config.unknown(name).is_none())
-            .and_then(|count| count.parse::<u32>().ok());
-        if let Some(last) =
-            count.and_then(|count| count.checked_sub(1)).filter(|last| database > *last)
-        {
-            let source = Source::written_if(
-                !redis.is_cluster(),
-                "its library selects a database in a cluster",
-            );
-            self.blame(
-                FaultKind::Database,
-                format!("it selects database {database}, and the last database of Redis is {last}"),
-                source,
-            );
+        let Some(last) = last_database(redis) else { return };
+        if database <= last {
+            return;
         }
+
+        let source =
+            Source::written_if(!redis.is_cluster(), "its library selects a database in a cluster");
+        let why =
+            format!("it selects database {database}, and the last database of Redis is {last}");
+        self.report_fault(FaultKind::Database, why, source);
     }
 
-    /// Applies the network policies. Returns [`Dial::pod`].
-    fn pass_policies(
+    /// Checks whether the network policies admit the connection. Returns [`Dial::pod`].
+    fn check_policies(
         &mut self,
-        network: &Network<'_>,
+        set: &Index<'_>,
         client: &Workload<'_>,
-        found: &Found<'_>,
+        service: &Object,
         entrance: &Entrance<'_>,
     ) -> Option<(String, Vec<bool>)> {
-        let server = Workload::of(network.set.get(entrance.workload)?)?;
-        let port = entrance.server.map_or(entrance.port, |(server, _)| {
-            server.tls.as_ref().filter(|_| entrance.tls).map_or(server.port, |tls| tls.port)
-        });
-        // A test pod with these labels would get the connections of others.
+        let server = Workload::of(set.get(entrance.workload)?)?;
+        let mut access = policies::access(set, client, &server, entrance.pod_port());
+
+        // A test pod with the client's labels would receive connections that are meant for Redis.
         let is_behind_service =
-            leads_to(found.service, client) && found.service.namespace() == self.workload.namespace;
-        let access = match policies::access(network.set, client, &server, port) {
-            Access::Admitted | Access::Blocked { .. } if is_behind_service => {
-                Access::Unknown("the Service of Redis selects its pods too".into())
-            }
-            access => access,
-        };
+            leads_to(service, client) && service.namespace() == self.workload.namespace;
+        if is_behind_service && matches!(access, Access::Admitted | Access::Blocked { .. }) {
+            access = Access::Unknown("the Service of Redis selects its pods too".into());
+        }
+
         match access {
             Access::Open => return None,
             Access::LeftToPlugin(policy) => {
@@ -497,26 +566,82 @@ impl Connection {
                     .get_or_insert_with(|| format!("its network policies were not tested: {why}"));
                 return None;
             }
-            Access::Blocked { why, place } => self.add_fault(Fault {
-                kind: FaultKind::Blocked,
-                why,
-                place,
-                source: Source::Written,
-            }),
+            Access::Blocked { why, place } => {
+                let fault = Fault { kind: FaultKind::Blocked, why, place, source: Source::Written };
+                self.add_fault(fault);
+            }
             Access::Admitted => {}
         }
-        Some((self.workload.namespace.clone(), policies::class(network.set, client, &server)))
+        Some((self.workload.namespace.clone(), policies::class(set, client, &server)))
     }
 }
 
-/// Whether an address in a mounted file may be a default that the client replaces, or has no use
-/// for.
+fn default_port(is_sentinel: bool) -> u16 {
+    if is_sentinel { SENTINEL_PORT } else { REDIS_PORT }
+}
+
+fn workload_keys(servers: &[&Redis]) -> Vec<ObjectKey> {
+    servers.iter().map(|redis| redis.server.id.workload.clone()).collect()
+}
+
+/// Returns [`Connection::address`].
+fn written_address(network: &Network<'_>, client: &Object, configured: &Configured<'_>) -> String {
+    let mut hosts = Vec::new();
+    for (host, port) in &configured.address.hosts {
+        let host = network.written(host, client);
+        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+        hosts.push(format!("{host}{port}"));
+    }
+    hosts.join(",")
+}
+
+/// Returns every Redis that a client may reach through the workload `server`.
+fn reached_redis<'s>(
+    network: &Network<'s>,
+    server: &ObjectKey,
+    entrance: Option<Entrance<'_>>,
+) -> Vec<&'s Redis> {
+    let may_pass_proxy = entrance.is_none_or(|entrance| entrance.server.is_none());
+    match network.proxies.get(server) {
+        Some(proxy) if may_pass_proxy => {
+            proxy.backends.iter().flat_map(|backend| network.redis_behind(backend)).collect()
+        }
+        _ => network.redis_behind(server),
+    }
+}
+
+/// Returns the client's login for the Sentinels, given its login for Redis.
+fn sentinel_login(configured: &Configured<'_>, redis_login: &Login) -> Login {
+    match configured.sentinel_password.and_then(Setting::known) {
+        Some(password) if *redis_login != Login::Ours && !password.is_empty() => {
+            Login::Given { user: None, password: password.into() }
+        }
+        _ => Login::Ours,
+    }
+}
+
+/// Returns the highest database number of a Redis, or `None` if the manifests do not show it.
+fn last_database(redis: &Redis) -> Option<u32> {
+    let config = &redis.server.config;
+    let (setting, default) =
+        if redis.is_cluster() { ("cluster-databases", "1") } else { ("databases", "16") };
+    if config.unknown(setting).is_some() {
+        return None;
+    }
+
+    let count = match config.value(setting) {
+        Some(count) => count,
+        None if redis.hidden_start.is_none() => default,
+        None => return None,
+    };
+    count.parse::<u32>().ok()?.checked_sub(1)
+}
+
+/// Whether an address in a mounted file may be a default that the client overrides or never uses.
 fn may_be_unused_default(network: &Network<'_>, client: &Client<'_>) -> bool {
-    let service = client.container.workload.object;
-    let has_variable =
+    let object = client.container.workload.object;
+    let has_redis_variable =
         client.settings.iter().any(|setting| !setting.is_in_file && setting.has_product_name());
-    has_variable
-        || client.has_hidden_settings
-        || service.is_built()
-        || network.dependencies(service).is_empty()
+    let may_be_overridden = has_redis_variable || client.has_hidden_settings || object.is_built();
+    may_be_overridden || network.dependencies(object).is_empty()
 }

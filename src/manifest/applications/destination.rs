@@ -1,5 +1,8 @@
 //! Finds where a host name leads from a workload, as the DNS of Kubernetes or of Docker Compose
 //! would.
+//!
+//! The services of a Compose project are converted to workloads and Services when it is loaded, so
+//! both kinds of lookup end at a Service.
 
 use crate::{
     base::products,
@@ -13,24 +16,31 @@ use crate::{
         render::compose::{Dns, Lookup, is_loopback},
     },
 };
+use serde_json::Value;
 use std::{
     cell::OnceCell,
     collections::{HashMap, HashSet},
 };
 
-/// The kinds of custom resources that create Services of a Redis, besides those that are named
-/// after a server.
-const MAKERS: [&str; 2] = ["helm", "application"];
-/// The assumption about a missing host that resembles no name of a Redis. It is dropped if no
-/// client reaches that Redis.
+pub(super) const REDIS_PORT: u16 = 6379;
+pub(super) const SENTINEL_PORT: u16 = 26379;
+
+/// Words in the kinds of custom resources that may create the Services of a Redis. A kind that is
+/// named after Redis or a similar server counts too.
+const SERVICE_CREATOR_KINDS: [&str; 2] = ["helm", "application"];
+
+/// The assumption behind reporting a missing host whose name resembles no Service of a Redis. It is
+/// dropped if no client reaches that Redis.
 pub(super) const NOT_ELSEWHERE: &str =
     "the application uses this host and no other files deploy it";
 
+/// The result of resolving a host name.
 pub(super) enum Destination<'s> {
     Found(Found<'s>),
-    /// No Service has the name, or it selects no pod.
+    /// No Service has the name, or the Service selects no pod.
     Missing {
         why: String,
+        /// The namespace of the Redis that the client probably means.
         namespace: String,
         source: Source,
     },
@@ -38,288 +48,332 @@ pub(super) enum Destination<'s> {
     Loopback {
         is_of_host: bool,
     },
+    /// A host outside the manifests.
     External,
+    /// The manifests do not show where the name leads, for this reason.
     Unknown(String),
 }
 
-/// A Service with the servers or the proxy behind it.
+/// A Service that a host name leads to, with the servers or the proxy behind it.
 pub(super) struct Found<'s> {
     pub(super) service: &'s Object,
-    /// The name that resolves from any namespace.
+    /// The fully qualified name, which resolves from any namespace.
     pub(super) host: String,
-    /// It names one pod.
+    /// Whether the host name stands for a single pod.
     pub(super) is_pinned: bool,
-    pub(super) servers: Vec<(&'s Server, bool)>,
+    pub(super) servers: Vec<NetworkServer<'s>>,
     pub(super) proxy: Option<&'s Proxy>,
-    /// The port that the client names, or that a published one leads to.
+    /// The port that the client names, or the container port behind a published port.
     pub(super) port: Option<u16>,
-    /// Why Docker does not give the client this address.
-    pub(super) obstacle: Option<(String, Source)>,
+    pub(super) obstacle: Option<DockerObstacle>,
 }
 
-/// The servers of a set, by workload and by namespace.
+/// The reason why Docker does not resolve a service's name for a client.
+pub(super) struct DockerObstacle {
+    pub(super) why: String,
+    pub(super) source: Source,
+}
+
+/// A Redis or a Sentinel.
+#[derive(Clone, Copy)]
+pub(super) struct NetworkServer<'s> {
+    pub(super) server: &'s Server,
+    is_sentinel: bool,
+}
+
+/// The servers and proxies of a set, indexed for resolving host names.
 pub(super) struct Network<'s> {
     pub(super) set: &'s Index<'s>,
-    /// The flag is set for Sentinels.
-    pub(super) servers: HashMap<&'s ObjectKey, Vec<(&'s Server, bool)>>,
+    /// The Redis and Sentinel containers, by workload.
+    pub(super) servers: HashMap<&'s ObjectKey, Vec<NetworkServer<'s>>>,
+    /// The proxies, by workload.
     pub(super) proxies: HashMap<&'s ObjectKey, &'s Proxy>,
-    redis: HashMap<&'s str, Vec<&'s Redis>>,
-    /// The Sentinel workloads of each namespace.
-    sentinels: HashMap<&'s str, Vec<&'s Server>>,
-    /// The Services of servers, by name.
-    services: HashMap<&'s str, &'s ObjectKey>,
+    redis_by_namespace: HashMap<&'s str, Vec<&'s Redis>>,
+    sentinels_by_namespace: HashMap<&'s str, Vec<&'s Server>>,
+    /// The Services that lead to a Redis or a Sentinel, by name.
+    server_services: HashMap<&'s str, &'s ObjectKey>,
+    /// The namespaces that have a workload.
     namespaces: HashSet<&'s str>,
-    makers: Vec<&'s Object>,
-    dns: Dns<'s>,
-    user_makers: OnceCell<Vec<&'s Object>>,
+    /// The custom resources whose controllers may create Services.
+    service_creators: Vec<&'s Object>,
+    compose_dns: Dns<'s>,
+    /// The cached result of [`Self::user_makers`].
+    acl_user_objects: OnceCell<Vec<&'s Object>>,
     /// The namespaces that have a RabbitMQ.
     pub(super) with_other_broker: HashSet<&'s str>,
 }
 
 impl<'s> Network<'s> {
     pub(super) fn of(set: &'s Index<'s>, roles: &'s Roles, proxies: &'s [Proxy]) -> Self {
-        let is_maker = |object: &&Object| {
-            let names_maker = |kind: &str| {
-                products::mentions_any_server(kind) || MAKERS.iter().any(|word| kind.contains(word))
-            };
-            !is_built_in(object.api_version()) && names_maker(&object.kind().to_lowercase())
-        };
-        let is_broker = |workload: &Workload<'_>| {
-            workload
-                .containers()
-                .any(|container| json::text(container.json, "/image").contains("rabbitmq"))
-        };
+        let server_services = roles.servers().flat_map(|server| &server.services);
+        let service_creators = set.all.objects.iter().filter(|object| may_create_services(object));
+        let brokers = set.all.workloads().filter(runs_rabbitmq);
         let mut network = Self {
             set,
             servers: HashMap::new(),
             proxies: proxies.iter().map(|proxy| (&proxy.id.workload, proxy)).collect(),
-            redis: HashMap::new(),
-            sentinels: HashMap::new(),
-            services: roles
-                .servers()
-                .flat_map(|server| &server.services)
+            redis_by_namespace: HashMap::new(),
+            sentinels_by_namespace: HashMap::new(),
+            server_services: server_services
                 .map(|service| (service.key.name.as_str(), &service.key))
                 .collect(),
             namespaces: set.all.workloads().map(|workload| workload.object.namespace()).collect(),
-            makers: set.all.objects.iter().filter(is_maker).collect(),
-            dns: Dns::of(set.all),
-            user_makers: OnceCell::new(),
-            with_other_broker: set
-                .all
-                .workloads()
-                .filter(is_broker)
-                .map(|workload| workload.object.namespace())
-                .collect(),
+            service_creators: service_creators.collect(),
+            compose_dns: Dns::of(set.all),
+            acl_user_objects: OnceCell::new(),
+            with_other_broker: brokers.map(|workload| workload.object.namespace()).collect(),
         };
+
         for redis in &roles.redis {
-            network
-                .servers
-                .entry(&redis.server.id.workload)
-                .or_default()
-                .push((&redis.server, false));
-            network.redis.entry(&redis.server.id.workload.namespace).or_default().push(redis);
+            let workload = &redis.server.id.workload;
+            let server = NetworkServer { server: &redis.server, is_sentinel: false };
+            network.servers.entry(workload).or_default().push(server);
+            network.redis_by_namespace.entry(&workload.namespace).or_default().push(redis);
         }
-        for server in roles.sentinels.iter().map(|sentinel| &sentinel.server) {
-            network.servers.entry(&server.id.workload).or_default().push((server, true));
-            network.sentinels.entry(&server.id.workload.namespace).or_default().push(server);
+
+        for sentinel in roles.sentinels.iter().map(|sentinel| &sentinel.server) {
+            let workload = &sentinel.id.workload;
+            let server = NetworkServer { server: sentinel, is_sentinel: true };
+            network.servers.entry(workload).or_default().push(server);
+            network.sentinels_by_namespace.entry(&workload.namespace).or_default().push(sentinel);
         }
         network
     }
 
     pub(super) fn redis_in(&self, namespace: &str) -> &[&'s Redis] {
-        self.redis.get(namespace).map_or(&[], Vec::as_slice)
+        self.redis_by_namespace.get(namespace).map_or(&[], Vec::as_slice)
     }
 
-    /// The Redis of a workload, or else those that its Sentinels watch.
+    /// Returns the Redis containers of a workload. If it has none, returns those that its Sentinels
+    /// may watch.
     pub(super) fn redis_behind(&self, workload: &ObjectKey) -> Vec<&'s Redis> {
-        let near = || self.redis_in(&workload.namespace).iter().copied();
-        let own: Vec<&Redis> =
-            near().filter(|redis| redis.server.id.workload == *workload).collect();
-        let monitors = self
-            .servers
-            .get(workload)
-            .into_iter()
-            .flatten()
-            .flat_map(|(server, _)| server.config.settings("sentinel"));
-        let hosts: Vec<&str> = monitors
-            .filter_map(|line| line.values.get(2))
-            .flat_map(|host| host.split('.').take(2))
+        let in_namespace = self.redis_in(&workload.namespace);
+        let own: Vec<&Redis> = in_namespace
+            .iter()
+            .copied()
+            .filter(|redis| redis.server.id.workload == *workload)
             .collect();
-        let is_watched = |redis: &&Redis| {
-            redis.replicates
-                || self.redis_in(&workload.namespace).len() == 1
-                || redis
-                    .server
-                    .services
-                    .iter()
-                    .any(|service| hosts.contains(&service.key.name.as_str()))
-        };
-        if own.is_empty() { near().filter(is_watched).collect() } else { own }
+        if !own.is_empty() {
+            return own;
+        }
+
+        let monitored_names = self.monitored_names(workload);
+        let mut watched = Vec::new();
+        for &redis in in_namespace {
+            let mut services = redis.server.services.iter();
+            let is_monitored =
+                services.any(|service| monitored_names.contains(&service.key.name.as_str()));
+            if redis.replicates || in_namespace.len() == 1 || is_monitored {
+                watched.push(redis);
+            }
+        }
+        watched
     }
 
-    /// Whether Sentinels may make another Redis the master.
+    /// Returns the possible Service names in the hosts that a workload's Sentinels monitor.
+    fn monitored_names(&self, workload: &ObjectKey) -> Vec<&'s str> {
+        let mut names = Vec::new();
+        for &NetworkServer { server, .. } in self.servers.get(workload).into_iter().flatten() {
+            for line in server.config.settings("sentinel") {
+                // In `sentinel monitor NAME HOST …`, the host may be `SERVICE` or `POD.SERVICE`.
+                if let [_, _, host, ..] = line.values.as_slice() {
+                    names.extend(host.split('.').take(2));
+                }
+            }
+        }
+        names
+    }
+
+    /// Whether Sentinels may make another Redis the master in place of this one.
     pub(super) fn fails_over(&self, redis: &Redis) -> bool {
-        let mut sentinels =
-            self.sentinels.get(redis.server.id.workload.namespace.as_str()).into_iter().flatten();
-        sentinels.any(|sentinel| {
-            self.redis_behind(&sentinel.id.workload)
-                .iter()
-                .any(|watched| watched.server.id == redis.server.id)
+        let namespace = redis.server.id.workload.namespace.as_str();
+        let Some(sentinels) = self.sentinels_by_namespace.get(namespace) else { return false };
+
+        sentinels
+            .iter()
+            .flat_map(|sentinel| self.redis_behind(&sentinel.id.workload))
+            .any(|watched| watched.server.id == redis.server.id)
+    }
+
+    /// Returns the objects that have a command which creates ACL users.
+    pub(super) fn user_makers(&self) -> &[&'s Object] {
+        self.acl_user_objects.get_or_init(|| {
+            self.set.all.objects.iter().filter(|object| creates_acl_users(object)).collect()
         })
     }
 
-    /// The objects with a command that creates ACL users.
-    pub(super) fn user_makers(&self) -> &[&'s Object] {
-        let makes_users =
-            |object: &&Object| object.json.to_string().to_lowercase().contains("setuser");
-        self.user_makers.get_or_init(|| self.set.all.objects.iter().filter(makes_users).collect())
-    }
-
-    /// The Redis workloads that a Compose service depends on.
+    /// Returns the Redis and Sentinel workloads that a Compose service depends on.
     pub(super) fn dependencies(&self, client: &Object) -> Vec<ObjectKey> {
-        let workloads = self
-            .dns
-            .dependencies(client)
+        let services = self.compose_dns.dependencies(client);
+        services
             .into_iter()
-            .flat_map(|service| self.set.candidates(service));
-        workloads
+            .flat_map(|service| self.set.candidates(service))
             .map(|workload| workload.object.key())
             .filter(|key| self.servers.contains_key(key))
             .collect()
     }
 
-    /// A host as the user's files have it.
-    pub(super) fn written<'h>(&'h self, host: &'h str, from: &Object) -> &'h str {
-        self.set.named("Service", from.namespace(), host).map_or(host, Object::written_name)
+    /// Returns a host name as it is spelled in the user's files.
+    pub(super) fn written<'h>(&'h self, host: &'h str, client: &Object) -> &'h str {
+        self.set.named("Service", client.namespace(), host).map_or(host, Object::written_name)
     }
 
+    /// Finds where a host and a port lead when `client` connects to them.
     pub(super) fn resolve(
         &self,
         host: &str,
         port: Option<u16>,
-        from: &Workload<'_>,
+        client: &Workload<'_>,
     ) -> Destination<'s> {
         if is_placeholder(host) {
             return Destination::Unknown("its host is filled in later".into());
         }
-        let host = self.written(host.trim_end_matches('.'), from.object).to_lowercase();
-        let destination = match self.dns.resolve(&host, port.unwrap_or(6379), from.object) {
+
+        let host = self.written(host.trim_end_matches('.'), client.object).to_lowercase();
+        let dialed_port = port.unwrap_or(REDIS_PORT);
+        let mut destination = match self.compose_dns.resolve(&host, dialed_port, client.object) {
             Some(lookup) => {
-                self.in_docker(lookup, &host, port.unwrap_or(6379), from.object.namespace())
+                self.resolve_in_docker(lookup, &host, dialed_port, client.object.namespace())
             }
-            None => self.in_pod(&host, from),
+            None => self.resolve_in_pod(&host, client),
         };
-        match destination {
-            Destination::Found(found) => {
-                Destination::Found(Found { port: found.port.or(port), ..found })
-            }
-            other => other,
+
+        if let Destination::Found(service) = &mut destination {
+            service.port = service.port.or(port);
         }
+        destination
     }
 
-    fn in_docker(
+    /// Turns the answer of Docker's DNS into a destination.
+    fn resolve_in_docker(
         &self,
         lookup: Lookup<'s>,
         host: &str,
         port: u16,
         namespace: &str,
     ) -> Destination<'s> {
-        let listens = |found: &Found<'_>, port| {
-            found.entrances(self.set).iter().any(|entrance| entrance.port == port)
-        };
-        let best = |services: Vec<&'s Object>, port| {
-            let all = services.into_iter().map(|service| self.behind(service, None));
-            all.filter_map(
-                |one| if let Destination::Found(found) = one { Some(found) } else { None },
-            )
-            .min_by_key(|found| !listens(found, port))
-        };
-        let or_unknown = |found: Option<_>| {
-            found.map_or_else(
-                || Destination::Unknown(format!("{host} is no known Redis or proxy")),
-                Destination::Found,
-            )
-        };
+        let unknown_server = || Destination::Unknown(format!("{host} is no known Redis or proxy"));
+
         match lookup {
-            Lookup::Containers(services, inner) => or_unknown(
-                best(services, inner.unwrap_or(port)).map(|found| Found { port: inner, ..found }),
-            ),
-            Lookup::Apart(services, why, source) => or_unknown(
-                best(services, port).map(|found| Found { obstacle: Some((why, source)), ..found }),
-            ),
-            Lookup::Loopback { containers, is_of_host } => best(containers, port)
-                .filter(|found| listens(found, port))
-                .map_or(Destination::Loopback { is_of_host }, Destination::Found),
-            Lookup::Missing(absence) => self.no_such("service", host, namespace, absence),
+            Lookup::Containers(services, container_port) => {
+                match self.best_service(services, container_port.unwrap_or(port)) {
+                    Some(service) => Destination::Found(Found { port: container_port, ..service }),
+                    None => unknown_server(),
+                }
+            }
+            Lookup::Apart(services, why, source) => {
+                let obstacle = Some(DockerObstacle { why, source });
+                match self.best_service(services, port) {
+                    Some(service) => Destination::Found(Found { obstacle, ..service }),
+                    None => unknown_server(),
+                }
+            }
+            Lookup::Loopback { containers, is_of_host } => {
+                match self.best_service(containers, port) {
+                    Some(service) if service.listens_at(self.set, port) => {
+                        Destination::Found(service)
+                    }
+                    _ => Destination::Loopback { is_of_host },
+                }
+            }
+            Lookup::Missing(absence) => self.no_such_service("service", host, namespace, absence),
             Lookup::External => Destination::External,
             Lookup::Unknown(why) => Destination::Unknown(why.into()),
         }
     }
 
-    /// The hosts file of a pod comes before the DNS.
-    fn in_pod(&self, host: &str, from: &Workload<'_>) -> Destination<'s> {
-        let Some(pod) = from.object.at(&from.pod_spec()) else { return Destination::External };
-        let mut aliases = json::list(pod, "/hostAliases").iter();
-        let address = aliases
-            .find(|alias| json::list(alias, "/hostnames").iter().any(|name| name == host))
-            .map(|alias| json::text(alias, "/ip"));
-        let has_other_dns = pod["hostNetwork"] == true
-            || matches!(json::text(pod, "/dnsPolicy"), "None" | "Default")
-            || !json::list(pod, "/dnsConfig/searches").is_empty();
-        match address {
-            _ if is_loopback(address.unwrap_or(host)) => {
-                Destination::Loopback { is_of_host: pod["hostNetwork"] == true }
+    /// Picks a Service that leads to a server or a proxy, preferably one that listens at `port`.
+    fn best_service(&self, services: Vec<&'s Object>, port: u16) -> Option<Found<'s>> {
+        let mut usable = Vec::new();
+        for service in services {
+            if let Destination::Found(resolved) = self.follow_service(service, None) {
+                usable.push(resolved);
             }
-            Some(_) => Destination::External,
-            None => self.in_cluster(
-                host,
-                from.object,
-                Source::written_if(
-                    !has_other_dns,
-                    "the pod's own DNS settings do not resolve this name",
-                ),
-            ),
         }
+        usable.into_iter().min_by_key(|service| !service.listens_at(self.set, port))
     }
 
-    /// `absence` is how it is known that only Services give names.
-    fn in_cluster(&self, host: &str, from: &Object, absence: Source) -> Destination<'s> {
-        let (short, is_of_cluster) = match host
-            .split_once(".svc.")
-            .map(|(short, _)| short)
-            .or_else(|| host.strip_suffix(".svc"))
-        {
-            Some(short) => (short, true),
-            None => (host, false),
-        };
-        let has =
-            |namespace: &str, name: &str| self.set.named("Service", namespace, name).is_some();
-        let (pod, name, namespace) = match short.split('.').collect::<Vec<_>>()[..] {
-            [name] => (None, name, from.namespace()),
-            [pod, name] if !is_of_cluster && has(from.namespace(), name) && !has(name, pod) => {
-                (Some(pod), name, from.namespace())
+    /// Resolves a host as a pod does: first by its hosts file, then by the cluster's DNS.
+    fn resolve_in_pod(&self, host: &str, client: &Workload<'_>) -> Destination<'s> {
+        let Some(pod) = client.object.at(&client.pod_spec()) else { return Destination::External };
+        let has_host_network = pod["hostNetwork"] == true;
+
+        let alias_address = host_alias_address(pod, host);
+        if is_loopback(alias_address.unwrap_or(host)) {
+            return Destination::Loopback { is_of_host: has_host_network };
+        }
+        if alias_address.is_some() {
+            return Destination::External;
+        }
+
+        let has_other_dns = has_host_network
+            || matches!(json::text(pod, "/dnsPolicy"), "None" | "Default")
+            || !json::list(pod, "/dnsConfig/searches").is_empty();
+        let absence = Source::written_if(
+            !has_other_dns,
+            "the pod's own DNS settings do not resolve this name",
+        );
+        self.resolve_in_cluster(host, client.object, absence)
+    }
+
+    /// Resolves a host by the cluster's DNS. `absence` says how it is known that a name without a
+    /// Service does not resolve.
+    fn resolve_in_cluster(&self, host: &str, client: &Object, absence: Source) -> Destination<'s> {
+        let short_host = strip_cluster_suffix(host);
+        let has_cluster_suffix = short_host.is_some();
+        let labels: Vec<&str> = short_host.unwrap_or(host).split('.').collect();
+        let own_namespace = client.namespace();
+
+        let (pod, name, mut namespace) = match labels[..] {
+            [name] => (None, name, own_namespace),
+            [pod, name] if !has_cluster_suffix && self.is_pod_name(pod, name, own_namespace) => {
+                (Some(pod), name, own_namespace)
             }
             [name, namespace] => (None, name, namespace),
             [pod, name, namespace] => (Some(pod), name, namespace),
             _ => return Destination::External,
         };
-        // Manifests without a namespace may be applied to any.
-        let is_open =
-            is_of_cluster && !self.namespaces.contains(namespace) && from.namespace() == "default";
-        let namespace = if is_open && has("default", name) { "default" } else { namespace };
+
+        // Manifests without a namespace may be applied to any namespace, also to the one named.
+        let may_be_own_namespace = has_cluster_suffix
+            && !self.namespaces.contains(namespace)
+            && own_namespace == "default";
+        if may_be_own_namespace && self.has_service("default", name) {
+            namespace = "default";
+        }
+
         match self.set.named("Service", namespace, name) {
-            Some(service) => self.behind(service, pod),
-            None if self.namespaces.contains(namespace) => self.missing(name, namespace, absence),
+            Some(service) => self.follow_service(service, pod),
+            None if self.namespaces.contains(namespace) => {
+                self.service_not_in_namespace(name, namespace, absence)
+            }
             None => Destination::External,
         }
     }
 
-    fn missing(&self, name: &str, namespace: &str, absence: Source) -> Destination<'s> {
-        if let Some(maker) = self.makers.iter().find(|maker| name.contains(maker.name())) {
-            return Destination::Unknown(format!("{} may create its Service", maker.key()));
+    /// Whether the host `first.second` means `POD.SERVICE`, and not `SERVICE.NAMESPACE`.
+    fn is_pod_name(&self, first: &str, second: &str, own_namespace: &str) -> bool {
+        self.has_service(own_namespace, second) && !self.has_service(second, first)
+    }
+
+    fn has_service(&self, namespace: &str, name: &str) -> bool {
+        self.set.named("Service", namespace, name).is_some()
+    }
+
+    /// Returns the destination for a Service that the manifests do not define in this namespace.
+    fn service_not_in_namespace(
+        &self,
+        name: &str,
+        namespace: &str,
+        absence: Source,
+    ) -> Destination<'s> {
+        let creator = self.service_creators.iter().find(|creator| name.contains(creator.name()));
+        if let Some(creator) = creator {
+            return Destination::Unknown(format!("{} may create its Service", creator.key()));
         }
-        match self.services.get(name) {
-            Some(other) if [namespace, other.namespace.as_str()].contains(&"default") => {
+
+        match self.server_services.get(name) {
+            Some(other) if namespace == "default" || other.namespace == "default" => {
                 Destination::Unknown(format!(
                     "it depends on the namespace that {other} and its client are applied to"
                 ))
@@ -333,45 +387,53 @@ impl<'s> Network<'s> {
                 source: absence,
             },
             None if self.redis_in(namespace).is_empty() => Destination::External,
-            None => self.no_such("Service", name, namespace, absence),
+            None => self.no_such_service("Service", name, namespace, absence),
         }
     }
 
-    fn no_such(&self, kind: &str, name: &str, namespace: &str, absence: Source) -> Destination<'s> {
+    /// Returns the destination for a name that nothing has, and suggests a Service of a Redis.
+    /// `kind` is the word for messages: `Service` in Kubernetes, `service` in Compose.
+    fn no_such_service(
+        &self,
+        kind: &str,
+        name: &str,
+        namespace: &str,
+        absence: Source,
+    ) -> Destination<'s> {
         let services = self.redis_in(namespace).iter().flat_map(|redis| &redis.server.services);
-        let names = services.filter_map(|service| Some(self.set.get(&service.key)?.written_name()));
-        let nearest = names
+        let known_names =
+            services.filter_map(|service| self.set.get(&service.key)).map(Object::written_name);
+        let nearest = known_names
             .min_by_key(|known| (!is_nearly(known, name), known.ends_with("headless"), *known));
-        let source = match absence {
-            _ if nearest.is_some_and(|known| is_nearly(known, name)) => absence,
-            Source::Written => Source::inferred(NOT_ELSEWHERE),
-            _ => {
-                return Destination::Unknown(format!(
-                    "there is no {kind} {name}, and its network may have other hosts"
-                ));
-            }
+
+        let is_misspelled = nearest.is_some_and(|known| is_nearly(known, name));
+        let source = if is_misspelled {
+            absence
+        } else if absence == Source::Written {
+            Source::inferred(NOT_ELSEWHERE)
+        } else {
+            return Destination::Unknown(format!(
+                "there is no {kind} {name}, and its network may have other hosts"
+            ));
         };
-        let known =
+
+        let suggestion =
             nearest.map(|known| format!("; Redis has the {kind} {known}")).unwrap_or_default();
         Destination::Missing {
-            why: format!("there is no {kind} {name}{known}"),
+            why: format!("there is no {kind} {name}{suggestion}"),
             namespace: namespace.into(),
             source,
         }
     }
 
-    fn behind(&self, service: &'s Object, pod: Option<&str>) -> Destination<'s> {
-        let (name, namespace) = (service.name(), service.namespace());
-        let missing = |why| Destination::Missing {
-            why,
-            namespace: namespace.into(),
-            source: Source::written_if(self.services.contains_key(name), NOT_ELSEWHERE),
-        };
-        if service.at("/spec/selector").is_none()
-            || service.str_at("/spec/type") == Some("ExternalName")
-        {
+    /// Finds the servers or the proxy that a Service selects. `pod` is set if the host names one
+    /// pod of the Service.
+    fn follow_service(&self, service: &'s Object, pod: Option<&str>) -> Destination<'s> {
+        let is_external_name = service.str_at("/spec/type") == Some("ExternalName");
+        if service.at("/spec/selector").is_none() || is_external_name {
             return Destination::External;
         }
+
         let selected: Vec<ObjectKey> = self
             .set
             .candidates(service)
@@ -379,6 +441,10 @@ impl<'s> Network<'s> {
             .filter(|workload| leads_to(service, workload))
             .map(|workload| workload.object.key())
             .collect();
+        let Some(first_workload) = selected.first() else {
+            return self.service_without_pods(service);
+        };
+
         let servers: Vec<_> = selected
             .iter()
             .filter_map(|workload| self.servers.get(workload))
@@ -386,115 +452,202 @@ impl<'s> Network<'s> {
             .copied()
             .collect();
         let proxy = selected.iter().find_map(|workload| self.proxies.get(workload).copied());
-        // A pod with rights may add labels, such as `role: master`.
-        let may_label =
-            !self.set.of_kind("RoleBinding", namespace).is_empty() || !self.makers.is_empty();
-        match selected.first() {
-            None if may_label => Destination::Unknown(format!(
-                "Service {name} selects labels that no pod has at its start"
-            )),
-            None => missing(format!("Service {name} selects no pod")),
-            Some(other) if servers.is_empty() && proxy.is_none() => Destination::Unknown(format!(
-                "it leads to {other}, which is no known Redis or proxy"
-            )),
-            Some(_) if pod.is_some() && service.str_at("/spec/clusterIP") != Some("None") => {
-                missing(format!(
-                    "only a headless Service gives pods a name, and {name} has a cluster IP"
-                ))
-            }
-            Some(_) => {
-                let host = format!(
-                    "{}{name}.{namespace}.svc.cluster.local",
-                    pod.map(|pod| format!("{pod}.")).unwrap_or_default()
-                );
-                Destination::Found(Found {
-                    service,
-                    host,
-                    is_pinned: pod.is_some(),
-                    servers,
-                    proxy,
-                    port: None,
-                    obstacle: None,
-                })
-            }
+        if servers.is_empty() && proxy.is_none() {
+            return Destination::Unknown(format!(
+                "it leads to {first_workload}, which is no known Redis or proxy"
+            ));
         }
+
+        let name = service.name();
+        if pod.is_some() && !is_headless(service) {
+            let why =
+                format!("only a headless Service gives pods a name, and {name} has a cluster IP");
+            return self.broken_service(service, why);
+        }
+
+        let namespace = service.namespace();
+        let pod_prefix = pod.map(|pod| format!("{pod}.")).unwrap_or_default();
+        Destination::Found(Found {
+            service,
+            host: format!("{pod_prefix}{name}.{namespace}.svc.cluster.local"),
+            is_pinned: pod.is_some(),
+            servers,
+            proxy,
+            port: None,
+            obstacle: None,
+        })
+    }
+
+    /// Returns the destination for a Service whose selector matches no pod template.
+    fn service_without_pods(&self, service: &Object) -> Destination<'s> {
+        let name = service.name();
+
+        // A pod with RBAC permissions may add labels later, such as `role: master`.
+        let has_role_binding = !self.set.of_kind("RoleBinding", service.namespace()).is_empty();
+        if has_role_binding || !self.service_creators.is_empty() {
+            return Destination::Unknown(format!(
+                "Service {name} selects labels that no pod has at its start"
+            ));
+        }
+
+        self.broken_service(service, format!("Service {name} selects no pod"))
+    }
+
+    /// Returns the destination for a Service that exists and does not give the client a pod.
+    fn broken_service(&self, service: &Object, why: String) -> Destination<'s> {
+        let has_name_of_server = self.server_services.contains_key(service.name());
+        Destination::Missing {
+            why,
+            namespace: service.namespace().into(),
+            source: Source::written_if(has_name_of_server, NOT_ELSEWHERE),
+        }
+    }
+
+    /// Whether the manifests show every port at which a server can be reached in its pod.
+    fn server_has_known_ports(&self, server: &Server) -> bool {
+        let key = &server.id.workload;
+        let workload = self.set.get(key).and_then(Workload::of);
+        let has_relay = workload.as_ref().is_some_and(has_relay_container);
+        let has_hidden_start =
+            self.redis_behind(key).iter().any(|redis| redis.hidden_start.is_some());
+        if has_relay || has_hidden_start {
+            return false;
+        }
+
+        ["port", "tls-port"].iter().all(|name| server.config.unknown(name).is_none())
+    }
+}
+
+/// Whether an object is a custom resource whose controller may create the Services of a Redis.
+fn may_create_services(object: &Object) -> bool {
+    if is_built_in(object.api_version()) {
+        return false;
+    }
+
+    let kind = object.kind().to_lowercase();
+    products::mentions_any_server(&kind)
+        || SERVICE_CREATOR_KINDS.iter().any(|word| kind.contains(word))
+}
+
+fn runs_rabbitmq(workload: &Workload<'_>) -> bool {
+    workload.containers().any(|container| json::text(container.json, "/image").contains("rabbitmq"))
+}
+
+fn creates_acl_users(object: &Object) -> bool {
+    object.json.to_string().to_lowercase().contains("setuser")
+}
+
+/// Whether a container of the workload may pass connections from its own ports on to Redis.
+fn has_relay_container(workload: &Workload<'_>) -> bool {
+    let mut images = workload.containers().map(|container| container.image());
+    images.any(|image| image.is_relay() && !image.base().contains("exporter"))
+}
+
+fn is_headless(service: &Object) -> bool {
+    service.str_at("/spec/clusterIP") == Some("None")
+}
+
+/// Returns the IP address that the `hostAliases` of a pod spec give to a host.
+fn host_alias_address<'p>(pod: &'p Value, host: &str) -> Option<&'p str> {
+    for alias in json::list(pod, "/hostAliases") {
+        if json::list(alias, "/hostnames").iter().any(|name| name == host) {
+            return Some(json::text(alias, "/ip"));
+        }
+    }
+    None
+}
+
+/// Returns the part of a host before `.svc` or `.svc.DOMAIN`, or `None` if it has neither.
+fn strip_cluster_suffix(host: &str) -> Option<&str> {
+    match host.split_once(".svc.") {
+        Some((short_host, _)) => Some(short_host),
+        None => host.strip_suffix(".svc"),
     }
 }
 
 /// One port of a Service at which a server or a proxy answers.
+#[derive(Clone, Copy)]
 pub(super) struct Entrance<'s> {
     pub(super) port: u16,
     pub(super) tls: bool,
     pub(super) workload: &'s ObjectKey,
-    /// `None` for a proxy. The flag is set for a Sentinel.
-    pub(super) server: Option<(&'s Server, bool)>,
+    /// `None` if a proxy answers.
+    pub(super) server: Option<NetworkServer<'s>>,
 }
 
 impl Entrance<'_> {
     pub(super) fn is_sentinel(&self) -> bool {
-        self.server.is_some_and(|(_, is_sentinel)| is_sentinel)
+        self.server.is_some_and(|server| server.is_sentinel)
+    }
+
+    /// Returns the port of the pod that this port of the Service leads to. For a proxy, both are
+    /// taken to be the same.
+    pub(super) fn pod_port(&self) -> u16 {
+        let Some(NetworkServer { server, .. }) = self.server else { return self.port };
+        match &server.tls {
+            Some(tls) if self.tls => tls.port,
+            _ => server.port,
+        }
     }
 }
 
 impl<'s> Found<'s> {
+    /// Returns the ports of the Service at which its proxy or one of its servers answers.
     pub(super) fn entrances(&self, set: &Index<'_>) -> Vec<Entrance<'s>> {
-        let (key, mut entrances) = (self.service.key(), Vec::new());
-        for proxy in self.proxy.iter().copied() {
-            let ports = proxy.services.iter().filter(|service| service.key == key);
-            entrances.extend(ports.map(|service| Entrance {
-                port: service.port,
-                tls: service.tls,
-                workload: &proxy.id.workload,
-                server: None,
-            }));
+        let mut entrances = Vec::new();
+
+        if let Some(proxy) = self.proxy {
+            let key = self.service.key();
+            for service in proxy.services.iter().filter(|service| service.key == key) {
+                entrances.push(Entrance {
+                    port: service.port,
+                    tls: service.tls,
+                    workload: &proxy.id.workload,
+                    server: None,
+                });
+            }
         }
-        for &(server, is_sentinel) in &self.servers {
-            let ports: Vec<(u16, bool)> =
-                if self.service.str_at("/spec/clusterIP") == Some("None") {
-                    [(server.port, false)]
-                        .into_iter()
-                        .chain(server.tls.iter().map(|tls| (tls.port, true)))
-                        .collect()
-                } else {
-                    let all =
-                        server.services.iter().cloned().chain(
-                            server.pod_services(set).into_iter().map(|(_, service)| service),
-                        );
-                    all.filter(|service| service.key == key)
-                        .map(|service| (service.port, service.tls))
-                        .collect()
-                };
-            let entrance = |(port, tls)| Entrance {
-                port,
-                tls,
-                workload: &server.id.workload,
-                server: Some((server, is_sentinel)),
-            };
-            entrances.extend(ports.into_iter().filter(|(port, _)| *port != 0).map(entrance));
+
+        for &server in &self.servers {
+            entrances.extend(self.server_entrances(set, server));
         }
         entrances
     }
 
-    /// Whether the manifests show every port of its pods that leads to Redis.
+    fn server_entrances(&self, set: &Index<'_>, target: NetworkServer<'s>) -> Vec<Entrance<'s>> {
+        let server = target.server;
+        let workload = &server.id.workload;
+        let entrance = |port, tls| Entrance { port, tls, workload, server: Some(target) };
+        let mut entrances = Vec::new();
+
+        if is_headless(self.service) {
+            // The name resolves to the pods, so the client connects to their own ports.
+            entrances.push(entrance(server.port, false));
+            if let Some(tls) = &server.tls {
+                entrances.push(entrance(tls.port, true));
+            }
+        } else {
+            let key = self.service.key();
+            let pod_services = server.pod_services(set).into_iter().map(|(_, service)| service);
+            for service in server.services.iter().cloned().chain(pod_services) {
+                if service.key == key {
+                    entrances.push(entrance(service.port, service.tls));
+                }
+            }
+        }
+
+        // `port 0` turns a port of Redis off.
+        entrances.retain(|entrance| entrance.port != 0);
+        entrances
+    }
+
+    fn listens_at(&self, set: &Index<'_>, port: u16) -> bool {
+        self.entrances(set).iter().any(|entrance| entrance.port == port)
+    }
+
+    /// Whether the manifests show every port of the Service's pods that leads to Redis.
     pub(super) fn has_known_ports(&self, network: &Network<'_>) -> bool {
         self.proxy.is_none()
-            && self.servers.iter().all(|(server, _)| {
-                let containers = network
-                    .set
-                    .get(&server.id.workload)
-                    .and_then(Workload::of)
-                    .into_iter()
-                    .flat_map(|workload| workload.containers());
-                let has_relay = containers.into_iter().any(|other| {
-                    other.image().is_relay() && !other.image().base().contains("exporter")
-                });
-                let is_hidden = network
-                    .redis_behind(&server.id.workload)
-                    .iter()
-                    .any(|redis| redis.hidden_start.is_some());
-                !has_relay
-                    && !is_hidden
-                    && ["port", "tls-port"].iter().all(|name| server.config.unknown(name).is_none())
-            })
+            && self.servers.iter().all(|target| network.server_has_known_ports(target.server))
     }
 }

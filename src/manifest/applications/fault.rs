@@ -1,31 +1,43 @@
-//! What can be wrong with a connection, and how each of its facts is known.
+//! The ways in which an application's connection to Redis can be misconfigured, and how certain
+//! the manifests make each of them.
 
 use crate::manifest::{Place, Source, redis::roles::clients::configured::Sources};
+use std::iter;
 
+/// A reason why a connection fails, found by reading the manifests.
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
     pub(crate) kind: FaultKind,
     /// The cause, without the client's name.
     pub(crate) why: String,
     pub(crate) place: Place,
-    /// How the side of Redis or of the network is known. The client's side is in [`Sources`].
+    /// How the facts about Redis or the network are known. [`Sources`] says the same for the facts
+    /// about the client.
     pub(crate) source: Source,
 }
 
-/// In the order in which a client meets them.
+/// The kinds of faults, in the order in which a connecting client runs into them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum FaultKind {
     /// A setting keeps the application from connecting.
     SwitchedOff,
+    /// The URL cannot be parsed.
     Url,
+    /// The host name does not lead to a Redis.
     Host,
+    /// The port does not lead to Redis.
     Port,
+    /// Only one of the two ends uses TLS.
     Tls,
+    /// A NetworkPolicy, or the networks of a Compose project, keep the two ends apart.
     Blocked,
+    /// Redis refuses the user or the password.
     Login,
+    /// Redis has no database with the selected number.
     Database,
+    /// A Job creates the ACL user once, so a restart of Redis loses it.
     UserLost,
-    /// It writes to a Redis that is, or may become, a replica.
+    /// The client writes to a Redis that is, or may become, a replica.
     Replica,
 }
 
@@ -37,9 +49,10 @@ impl FaultKind {
 }
 
 impl Sources {
-    /// The facts that a fault of this kind rests on.
+    /// Returns the sources of the client's facts that a fault of this kind rests on. The host is
+    /// always one of these facts.
     pub(crate) fn of(&self, kind: Option<FaultKind>) -> impl Iterator<Item = &Source> {
-        let own = match kind {
+        let specific = match kind {
             Some(FaultKind::Port) => vec![&self.port],
             Some(FaultKind::Tls) => vec![&self.tls],
             Some(FaultKind::Login) => vec![&self.user, &self.password],
@@ -54,15 +67,16 @@ impl Sources {
             )
             | None => Vec::new(),
         };
-        [&self.host].into_iter().chain(own)
+        iter::once(&self.host).chain(specific)
     }
 
     /// Whether the files alone show that the connection fails from the start.
     pub(crate) fn prove(&self, fault: &Fault) -> bool {
-        !fault.kind.needs_event()
-            && self
-                .of(Some(fault.kind))
-                .chain([&fault.source])
-                .all(|source| *source <= Source::Written)
+        if fault.kind.needs_event() {
+            return false;
+        }
+
+        let mut sources = self.of(Some(fault.kind)).chain([&fault.source]);
+        sources.all(|source| *source <= Source::Written)
     }
 }

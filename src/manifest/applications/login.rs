@@ -1,4 +1,4 @@
-//! Decides how a client logs in, and whether the manifests show that Redis refuses it.
+//! Determines how a client logs in, and whether the manifests show that Redis refuses that login.
 
 use super::{
     Fault, FaultKind,
@@ -10,7 +10,7 @@ use crate::{
     manifest::{
         Container, Index, Source, Workload,
         redis::roles::{
-            Config, Redis,
+            Config, Redis, Variable,
             clients::{
                 configured::Configured,
                 settings::{Setting, is_placeholder},
@@ -22,154 +22,190 @@ use crate::{
 use std::fmt;
 
 const NO_PASSWORD: &str = "Redis asks for a password, and it has none";
-/// The cause, and the assumption under which it matters.
+const EITHER_PASSWORD_UNKNOWN: &str = "no file holds it, or that of Redis";
+
+/// The fault of a client that sends a password to a Redis without one: first the cause, then the
+/// assumption under which it matters.
 pub(crate) const NEEDLESS_PASSWORD: [&str; 2] =
     ["it sends a password, and Redis has none", "its library fails on that, as most do"];
 
+/// The credentials that a client sends.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Login {
     Anonymous,
     Given {
+        /// `None` for the default user.
         user: Option<String>,
         password: String,
     },
-    /// The manifests do not show it, so the test uses its own.
+    /// The manifests do not show the credentials, so the test uses its own.
     Ours,
 }
 
 impl Login {
-    /// Its ACL user, unless that is the default one.
+    /// Returns the ACL user, unless that is the default user.
     pub(crate) fn user(&self) -> Option<&str> {
         if let Self::Given { user, .. } = self { user.as_deref() } else { None }
     }
 }
 
-/// The password is not shown.
+/// Hides the password.
 impl fmt::Debug for Login {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Login")
     }
 }
 
-/// Whether a run gives this Redis another password than its cluster does.
-fn has_stand_in_password(set: &Index<'_>, redis: &Redis) -> bool {
-    let containers = set
-        .get(&redis.server.id.workload)
-        .and_then(Workload::of)
-        .into_iter()
-        .flat_map(|workload| workload.containers());
-    let is_secret = |value: Option<&str>, has_source: bool| {
-        value.map_or(has_source, |value| value == STAND_IN_PASSWORD)
-    };
-    let lacks = |container: Container<'_>| {
-        has_hidden_settings(set, &container)
-            || set
-                .environment(&container)
-                .iter()
-                .any(|one| is_secret(one.value.as_deref(), one.source.is_some()))
-    };
-    match redis.password.as_ref().and_then(|password| password.value.as_deref()) {
-        Some(password) => {
-            password == STAND_IN_PASSWORD
-                || password.contains(['<', '{']) && is_placeholder(password)
-        }
-        None => containers
-            .filter(|container| container.init || container.pointer == redis.server.id.pointer)
-            .any(lacks),
+/// The login that a client's settings give it.
+pub(super) struct ConfiguredLogin {
+    pub(super) login: Login,
+    /// Why the client's own password cannot be tested.
+    pub(super) why_unknown: Option<String>,
+}
+
+impl ConfiguredLogin {
+    fn known(login: Login) -> Self {
+        Self { login, why_unknown: None }
+    }
+
+    fn unknown(why: &str) -> Self {
+        let why_unknown = Some(format!("its password was not tested: {why}"));
+        Self { login: Login::Ours, why_unknown }
     }
 }
 
-/// The client's login, and why it is unknown if it is.
+/// Reads the login that belongs to one address of a client.
 pub(super) fn read(
     set: &Index<'_>,
     configured: &Configured<'_>,
     client: &Client<'_>,
     redis: &Redis,
-) -> (Login, Option<String>) {
-    let unknown = |why: &str| (Login::Ours, Some(format!("its password was not tested: {why}")));
-    let (server, address, settings) =
-        (redis.password.as_ref(), &configured.address, &client.settings);
-    // A script that waits for the port does not log in.
-    if !address.is_url
-        && address.password.is_none()
-        && (configured.setting.name.is_empty() || configured.setting.has_word(&["wait"]))
-    {
-        return (Login::Ours, None);
+) -> ConfiguredLogin {
+    if may_only_wait_for_port(configured) {
+        return ConfiguredLogin::known(Login::Ours);
     }
-    let value = |written: &Option<String>, beside: Option<&Setting>| match (written, beside) {
-        (Some(text), _) => Some(text.clone()).filter(|text| {
-            !is_placeholder(text) || server.is_some_and(|its| its.value.as_ref() == Some(text))
-        }),
-        // Laravel reads this word as no value.
-        (None, Some(setting)) if setting.known() == Some("null") => Some(String::new()),
-        (None, Some(setting)) => setting
-            .known()
-            .or(setting.value.as_deref().filter(|_| setting.holder.is_some()))
-            .map(str::to_owned),
-        (None, None) => Some(String::new()),
-    };
-    let (user, password) =
-        (value(&address.user, configured.user), value(&address.password, configured.password));
-    let has_same_secret = |setting: &Setting| {
-        setting.holder.is_some() && server.is_some_and(|its| its.source == setting.holder)
-    };
+
+    let address = &configured.address;
+    let user = credential(address.user.as_deref(), configured.user, redis);
+    let password = credential(address.password.as_deref(), configured.password, redis);
     let (Some(user), Some(password)) = (user, password) else {
-        return if settings.iter().any(has_same_secret) {
-            (Login::Ours, None)
-        } else {
-            unknown("no file holds it")
-        };
+        if client.settings.iter().any(|setting| has_same_secret(setting, redis)) {
+            return ConfiguredLogin::known(Login::Ours);
+        }
+        return ConfiguredLogin::unknown("no file holds it");
     };
+
     // `AUTH default` succeeds with any password if Redis has none.
-    let is_open = is_open(redis);
-    if !password.is_empty() && (user != "default" || !is_open) {
-        let is_same = server.is_some_and(|its| its.value.as_ref() == Some(&password));
-        if !is_same && (password == STAND_IN_PASSWORD || has_stand_in_password(set, redis)) {
-            return unknown("no file holds it, or that of Redis");
-        }
-        return (
-            Login::Given {
-                user: Some(user).filter(|user| !user.is_empty() && user != "default"),
-                password,
-            },
-            None,
-        );
+    let is_password_ignored = user == "default" && needs_no_login(redis);
+    if password.is_empty() || is_password_ignored {
+        return login_without_password(configured, client, redis);
     }
-    let passwords = usual_words(&[Kind::Password, Kind::Auth, Kind::Secret]);
-    let has_same_value = |setting: &Setting| {
-        setting.value.is_some() && server.is_some_and(|its| its.value == setting.value)
-    };
-    let may_be_it = |setting: &&Setting| {
-        let is_named = (setting.has_word(&passwords) || setting.name == "-a")
-            && !matches!(setting.value.as_deref(), Some("" | "null"));
-        let is_of_redis = setting.has_product_name()
-            || setting.has_word(&["rediscli", "cache", "queue", "broker"])
-            || setting.words.len() == 1;
-        is_named && is_of_redis
-            || has_same_secret(setting)
-            || has_same_value(setting) && setting.known() != Some(STAND_IN_PASSWORD)
-    };
-    match settings
-        .iter()
-        .find(may_be_it)
-        .or_else(|| password_of_data_source(configured.setting, settings))
-    {
-        Some(other) if !is_open => unknown(&format!(
-            "it may come from {}",
-            if other.name.is_empty() { "an argument" } else { &other.name }
-        )),
-        None if !is_open && client.has_hidden_settings => {
-            unknown("it may be in a Secret or env file that is missing")
-        }
-        // All unset passwords have one stand-in, so it does not show which of them is for Redis.
-        None if !is_open && settings.iter().any(has_same_value) => {
-            unknown("no file holds it, or that of Redis")
-        }
-        _ => (Login::Anonymous, None),
+
+    let is_same = server_password(redis) == Some(password.as_str());
+    if !is_same && (password == STAND_IN_PASSWORD || has_stand_in_password(set, redis)) {
+        return ConfiguredLogin::unknown(EITHER_PASSWORD_UNKNOWN);
+    }
+
+    let is_default_user = user.is_empty() || user == "default";
+    let user = if is_default_user { None } else { Some(user) };
+    ConfiguredLogin::known(Login::Given { user, password })
+}
+
+/// Whether an address may belong to a script that waits for the port, and so never logs in.
+fn may_only_wait_for_port(configured: &Configured<'_>) -> bool {
+    let is_bare_host = !configured.address.is_url && configured.address.password.is_none();
+    let setting = configured.setting;
+    is_bare_host && (setting.name.is_empty() || setting.has_word(&["wait"]))
+}
+
+/// Returns a user name or a password, from the address itself or else from a separate setting. It
+/// is empty if the client has none, and `None` if the manifests do not show it.
+fn credential(
+    in_address: Option<&str>,
+    setting: Option<&Setting>,
+    redis: &Redis,
+) -> Option<String> {
+    if let Some(text) = in_address {
+        let is_known = !is_placeholder(text) || server_password(redis) == Some(text);
+        return is_known.then(|| text.to_owned());
+    }
+
+    let Some(setting) = setting else { return Some(String::new()) };
+    match setting.known() {
+        // Laravel reads this word as no value.
+        Some("null") => Some(String::new()),
+        Some(value) => Some(value.to_owned()),
+        None if setting.holder.is_some() => setting.value.clone(),
+        None => None,
     }
 }
 
-/// Grafana has it in a section below the address. The next address begins another data source.
+/// Returns the login for an address that comes without a password. The client is anonymous unless
+/// it may get the password in another way.
+fn login_without_password(
+    configured: &Configured<'_>,
+    client: &Client<'_>,
+    redis: &Redis,
+) -> ConfiguredLogin {
+    if needs_no_login(redis) {
+        return ConfiguredLogin::known(Login::Anonymous);
+    }
+
+    let settings = &client.settings;
+    let password_words = usual_words(&[Kind::Password, Kind::Auth, Kind::Secret]);
+    let possible_password = settings
+        .iter()
+        .find(|setting| may_hold_password(setting, &password_words, redis))
+        .or_else(|| password_of_data_source(configured.setting, settings));
+    if let Some(setting) = possible_password {
+        let name = if setting.name.is_empty() { "an argument" } else { &setting.name };
+        return ConfiguredLogin::unknown(&format!("it may come from {name}"));
+    }
+
+    if client.has_hidden_settings {
+        return ConfiguredLogin::unknown("it may be in a Secret or env file that is missing");
+    }
+
+    // All unset passwords get the same stand-in, so it does not show which of them is for Redis.
+    if settings.iter().any(|setting| has_same_value(setting, redis)) {
+        return ConfiguredLogin::unknown(EITHER_PASSWORD_UNKNOWN);
+    }
+    ConfiguredLogin::known(Login::Anonymous)
+}
+
+/// Whether the name, the source or the value of a setting suggests that it is the Redis password.
+fn may_hold_password(setting: &Setting, password_words: &[&str], redis: &Redis) -> bool {
+    let is_password = setting.has_word(password_words) || setting.name == "-a";
+    let is_empty = matches!(setting.value.as_deref(), Some("" | "null"));
+    let is_for_redis = setting.has_product_name()
+        || setting.has_word(&["rediscli", "cache", "queue", "broker"])
+        || setting.words.len() == 1;
+    if is_password && !is_empty && is_for_redis {
+        return true;
+    }
+
+    let is_stand_in = setting.known() == Some(STAND_IN_PASSWORD);
+    has_same_secret(setting, redis) || (has_same_value(setting, redis) && !is_stand_in)
+}
+
+/// Whether a setting comes from the same key of the same Secret or ConfigMap as Redis's password.
+fn has_same_secret(setting: &Setting, redis: &Redis) -> bool {
+    setting.holder.is_some()
+        && redis.password.as_ref().is_some_and(|password| password.source == setting.holder)
+}
+
+/// Whether the value of a setting equals Redis's password.
+fn has_same_value(setting: &Setting, redis: &Redis) -> bool {
+    setting.value.is_some() && server_password(redis) == setting.value.as_deref()
+}
+
+/// Returns the password of a Redis, or `None` if it has none or the manifests do not show it.
+fn server_password(redis: &Redis) -> Option<&str> {
+    redis.password.as_ref()?.value.as_deref()
+}
+
+/// Finds the password of a Grafana data source. It is in a section below the address, and the next
+/// address begins another data source.
 fn password_of_data_source<'s>(address: &Setting, settings: &'s [Setting]) -> Option<&'s Setting> {
     let name = format!("{}.secureJsonData.password", address.name.strip_suffix(".url")?);
     let below = settings.iter().filter(|other| {
@@ -178,8 +214,34 @@ fn password_of_data_source<'s>(address: &Setting, settings: &'s [Setting]) -> Op
     below.take_while(|other| other.name != address.name).find(|other| other.name == name)
 }
 
-/// How it is known that a client has no password. A URL has a place for one, and a bare host has
-/// none.
+/// Whether a run gives this Redis a made-up password in place of the one it has in production.
+fn has_stand_in_password(set: &Index<'_>, redis: &Redis) -> bool {
+    if let Some(password) = server_password(redis) {
+        let is_template = password.contains(['<', '{']) && is_placeholder(password);
+        return password == STAND_IN_PASSWORD || is_template;
+    }
+
+    let id = &redis.server.id;
+    let Some(workload) = set.get(&id.workload).and_then(Workload::of) else { return false };
+    workload
+        .containers()
+        .filter(|container| container.init || container.pointer == id.pointer)
+        .any(|container| has_unknown_settings(set, &container))
+}
+
+fn has_unknown_settings(set: &Index<'_>, container: &Container<'_>) -> bool {
+    has_hidden_settings(set, container) || set.environment(container).iter().any(has_unknown_value)
+}
+
+fn has_unknown_value(variable: &Variable) -> bool {
+    match variable.value.as_deref() {
+        Some(value) => value == STAND_IN_PASSWORD,
+        None => variable.source.is_some(),
+    }
+}
+
+/// Returns how it is known that a client has no password. A URL has a place for a password, so its
+/// absence means something. A bare host has no such place.
 pub(super) fn absence(configured: &Configured<'_>, client: &Client<'_>) -> Source {
     let is_complete = configured.address.is_url || configured.password.is_some();
     Source::written_if(
@@ -189,128 +251,180 @@ pub(super) fn absence(configured: &Configured<'_>, client: &Client<'_>) -> Sourc
 }
 
 /// Whether the manifests show that Redis asks for no login.
-fn is_open(redis: &Redis) -> bool {
+fn needs_no_login(redis: &Redis) -> bool {
     let config = &redis.server.config;
-    let has_users = ["user", "aclfile"].iter().any(|name| config.setting(name).is_some())
+    let may_have_users = ["user", "aclfile"].iter().any(|name| config.setting(name).is_some())
         || config.has_unknown_lines();
-    redis.password.is_none()
-        && redis.hidden_start.is_none()
-        && !has_users
-        && config.unknown("requirepass").is_none()
+    let may_have_password = redis.password.is_some()
+        || redis.hidden_start.is_some()
+        || config.unknown("requirepass").is_some();
+    !may_have_users && !may_have_password
 }
 
-/// The words of each `user` line that Redis starts with; `None` if the manifests do not show them
-/// all.
-fn users(set: &Index<'_>, redis: &Redis) -> Option<Vec<Vec<String>>> {
-    let (id, config) = (&redis.server.id, &redis.server.config);
-    let lines = |config: &Config| {
-        let lines = config.settings("user").iter();
-        let lines = lines.map(|line| {
-            (!line.open).then(|| {
-                line.values.iter().flat_map(|value| value.split(' ')).map(str::to_owned).collect()
-            })
-        });
-        lines
-            .collect::<Option<Vec<_>>>()
-            .filter(|_| !config.has_unknown_lines() && redis.hidden_start.is_none())
-    };
-    let Some(path) = config.value("aclfile") else { return lines(config) };
-    let container = Workload::of(set.get(&id.workload)?)?
-        .containers()
-        .find(|container| container.pointer == id.pointer)?;
-    let file = set.mounted_files(&container).into_iter().find(|file| file.path == path)?;
-    lines(&Config::of_text(&file.content)).filter(|users| !users.is_empty())
+/// Returns the ACL users that Redis starts with, each as the words of its `user` line: the name,
+/// then the rules. Returns `None` if the manifests do not show all of them.
+fn acl_users(set: &Index<'_>, redis: &Redis) -> Option<Vec<Vec<String>>> {
+    if redis.hidden_start.is_some() {
+        return None;
+    }
+
+    let config = &redis.server.config;
+    let Some(acl_path) = config.value("aclfile") else { return user_lines(config) };
+
+    let id = &redis.server.id;
+    let workload = Workload::of(set.get(&id.workload)?)?;
+    let container = workload.containers().find(|container| container.pointer == id.pointer)?;
+    let acl_file = set.mounted_files(&container).into_iter().find(|file| file.path == acl_path)?;
+    user_lines(&Config::of_text(&acl_file.content)).filter(|users| !users.is_empty())
 }
 
-/// Why the rules of an ACL user refuse a password, if they do. Hashed and templated passwords may
-/// be any.
-fn refusal(rules: &[String], password: Option<&str>) -> Option<&'static str> {
-    let admits = |rule: &String| match (rule.strip_prefix('>'), password) {
-        (Some(its), Some(password)) => {
-            its == password || its == STAND_IN_PASSWORD || is_placeholder(its)
-        }
-        (_, password) => {
-            rule.eq_ignore_ascii_case("nopass") || password.is_some() && rule.starts_with('#')
-        }
-    };
-    let switch =
+/// Returns the words of each `user` line, or `None` if a line is known only at run time.
+fn user_lines(config: &Config) -> Option<Vec<Vec<String>>> {
+    let lines = config.settings("user");
+    if config.has_unknown_lines() || lines.iter().any(|line| line.open) {
+        return None;
+    }
+
+    let mut users = Vec::new();
+    for line in lines {
+        let words = line.values.iter().flat_map(|value| value.split(' '));
+        users.push(words.map(str::to_owned).collect());
+    }
+    Some(users)
+}
+
+/// Returns why the rules of an ACL user refuse a login, or `None` if they may accept it.
+fn acl_refusal(rules: &[String], password: Option<&str>) -> Option<&'static str> {
+    let last_switch =
         rules.iter().map(|rule| rule.to_lowercase()).rfind(|rule| rule == "on" || rule == "off");
+    if last_switch.as_deref() == Some("off") {
+        return Some("its ACL user is turned off");
+    }
+
+    let has_password = rules.iter().any(|rule| rule.starts_with(['>', '#']));
+    if !has_password || rules.iter().any(|rule| rule_may_accept(rule, password)) {
+        return None;
+    }
+
     match password {
-        _ if switch.as_deref() == Some("off") => Some("its ACL user is turned off"),
-        _ if rules.iter().any(admits) || !rules.iter().any(|rule| rule.starts_with(['>', '#'])) => {
-            None
-        }
         Some(_) => Some("its password is not that of its ACL user"),
         None => Some(NO_PASSWORD),
     }
 }
 
-/// What the manifests alone show to be wrong with a login.
+/// Whether one ACL rule may accept a login. A hashed or templated password may match any password.
+fn rule_may_accept(rule: &str, password: Option<&str>) -> bool {
+    if rule.eq_ignore_ascii_case("nopass") {
+        return true;
+    }
+
+    let Some(password) = password else { return false };
+    match rule.strip_prefix('>') {
+        Some(expected) => {
+            expected == password || expected == STAND_IN_PASSWORD || is_placeholder(expected)
+        }
+        None => rule.starts_with('#'),
+    }
+}
+
+/// Returns the fault of a login, if the manifests alone show one.
 pub(super) fn fault(
     network: &Network<'_>,
     login: &Login,
     configured: &Configured<'_>,
     redis: &Redis,
 ) -> Option<Fault> {
-    let (user, password) = match login {
+    let password = match login {
         Login::Ours => return None,
-        Login::Anonymous => (None, None),
-        Login::Given { user, password } => (user.as_deref(), Some(password.as_str())),
+        Login::Anonymous => None,
+        Login::Given { password, .. } => Some(password.as_str()),
     };
-    let fault = |why: &str, setting: Option<&Setting>, source| {
-        Some(Fault {
-            kind: FaultKind::Login,
-            why: why.into(),
-            place: setting.unwrap_or(configured.setting).place.clone(),
-            source,
-        })
-    };
-    let users = users(network.set, redis)?;
-    let rules = users
+    let user = login.user();
+    let users = acl_users(network.set, redis)?;
+
+    let user_name = user.unwrap_or("default");
+    let rules = users.iter().find(|words| words.first().is_some_and(|name| name == user_name));
+    if let Some(rules) = rules {
+        let why = acl_refusal(rules, password)?;
+        if !network.user_makers().is_empty() {
+            // A command may change the user after Redis has started.
+            return None;
+        }
+        let setting = configured.password.unwrap_or(configured.setting);
+        return Some(login_fault(why, setting, Source::Written));
+    }
+
+    if user.is_some() && network.user_makers().is_empty() {
+        return Some(undefined_user_fault(configured, &users));
+    }
+    if redis.server.config.setting("aclfile").is_some() {
+        return None;
+    }
+    if user.is_some() {
+        return lost_user_fault(network, configured, redis);
+    }
+    requirepass_fault(password, configured, redis)
+}
+
+/// Returns the fault of an ACL user that is not among the `defined_users`, and that nothing
+/// creates.
+fn undefined_user_fault(configured: &Configured<'_>, defined_users: &[Vec<String>]) -> Fault {
+    let source = Source::written_if(
+        !defined_users.is_empty(),
+        "its library sends the user name and nothing else creates that user",
+    );
+    let variable =
+        configured.user.map(|setting| format!(" ({})", setting.name)).unwrap_or_default();
+
+    let why = format!("the manifests do not define its ACL user{variable}");
+    login_fault(&why, configured.user.unwrap_or(configured.setting), source)
+}
+
+/// Returns a fault if a Job creates the ACL user, because Redis forgets that user at a restart.
+fn lost_user_fault(
+    network: &Network<'_>,
+    configured: &Configured<'_>,
+    redis: &Redis,
+) -> Option<Fault> {
+    let namespace = redis.server.id.workload.namespace.as_str();
+    let job = network
+        .user_makers()
         .iter()
-        .find(|line| line.first().is_some_and(|name| name == user.unwrap_or("default")));
-    match (rules, user, password, &redis.password) {
-        (Some(rules), ..) => fault(
-            refusal(rules, password).filter(|_| network.user_makers().is_empty())?,
-            configured.password,
-            Source::Written,
-        ),
-        (None, Some(_), ..) if network.user_makers().is_empty() => {
-            let source = Source::written_if(
-                !users.is_empty(),
-                "its library sends the user name and nothing else creates that user",
-            );
-            let variable =
-                configured.user.map(|setting| format!(" ({})", setting.name)).unwrap_or_default();
-            fault(
-                &format!("the manifests do not define its ACL user{variable}"),
-                configured.user,
-                source,
-            )
+        .find(|object| object.kind() == "Job" && object.namespace() == namespace)?;
+
+    let setting = configured.user.unwrap_or(configured.setting);
+    Some(Fault {
+        kind: FaultKind::UserLost,
+        why: format!("Job {} creates its ACL user once, and no config file defines it", job.name()),
+        place: setting.place.clone(),
+        source: Source::Written,
+    })
+}
+
+/// Compares the password of the default user with the `requirepass` of Redis.
+fn requirepass_fault(
+    password: Option<&str>,
+    configured: &Configured<'_>,
+    redis: &Redis,
+) -> Option<Fault> {
+    let password_setting = configured.password.unwrap_or(configured.setting);
+    match (password, &redis.password) {
+        (None, Some(_)) => Some(login_fault(NO_PASSWORD, configured.setting, Source::Written)),
+        (Some(password), Some(required)) => {
+            if required.value.as_ref()?.trim() == password.trim() {
+                return None;
+            }
+            let why = "its password is not that of Redis";
+            Some(login_fault(why, password_setting, Source::Written))
         }
-        _ if redis.server.config.setting("aclfile").is_some() => None,
-        (None, Some(_), ..) => {
-            let job = network.user_makers().iter().find(|job| {
-                job.kind() == "Job" && job.namespace() == redis.server.id.workload.namespace
-            })?;
-            let why = format!(
-                "Job {} creates its ACL user once, and no config file defines it",
-                job.name()
-            );
-            Some(Fault {
-                kind: FaultKind::UserLost,
-                ..fault(&why, configured.user, Source::Written)?
-            })
-        }
-        (None, None, None, Some(_)) => fault(NO_PASSWORD, None, Source::Written),
-        (None, None, Some(password), Some(its))
-            if its.value.as_ref()?.trim() != password.trim() =>
-        {
-            fault("its password is not that of Redis", configured.password, Source::Written)
-        }
-        (None, None, Some(_), None) if is_open(redis) => {
-            fault(NEEDLESS_PASSWORD[0], configured.password, Source::inferred(NEEDLESS_PASSWORD[1]))
+        (Some(_), None) if needs_no_login(redis) => {
+            let [why, assumption] = NEEDLESS_PASSWORD;
+            Some(login_fault(why, password_setting, Source::inferred(assumption)))
         }
         _ => None,
     }
+}
+
+fn login_fault(why: &str, setting: &Setting, source: Source) -> Fault {
+    Fault { kind: FaultKind::Login, why: why.into(), place: setting.place.clone(), source }
 }

@@ -1,4 +1,7 @@
-//! Explains what the NetworkPolicies of a set do with the connection of an application.
+//! Explains how the network policies of a set affect connections to Redis.
+//!
+//! A run enforces only standard NetworkPolicies. The policies of network plugins such as Calico and
+//! Cilium are not enforced, so a connection that one of them may block is reported as undecided.
 
 use crate::manifest::{
     Index, Object, Place, Roles, Workload,
@@ -8,25 +11,27 @@ use crate::manifest::{
             Decision, Direction, Pod, added_by_kustomization, decide, left_to_plugin,
             may_allow_dns, not_evaluated,
         },
+        pointer,
     },
     roles::{ContainerId, Server},
 };
 use serde_json::{Map, Value};
 use std::collections::{HashMap, HashSet};
 
-/// By default, the nodes of a Cluster talk to each other this far above their port.
-const BUS_OFFSET: u16 = 10_000;
+/// The distance from the client port of a Redis Cluster node to its default bus port.
+const BUS_PORT_OFFSET: u16 = 10_000;
 
-/// A network plugin's own policy that the files do not show to admit a connection.
+/// A network plugin's own policy that may block a connection: the files do not show that it admits
+/// the connection.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct PluginPolicy {
-    /// Its kind and name.
+    /// The policy's kind and name.
     pub(crate) title: String,
     pub(crate) place: Place,
 }
 
 impl PluginPolicy {
-    fn of(policy: &Object) -> Self {
+    fn new(policy: &Object) -> Self {
         Self {
             title: format!("{} {}", policy.kind(), policy.name()),
             place: policy.place_of("/spec"),
@@ -34,7 +39,7 @@ impl PluginPolicy {
     }
 }
 
-/// Two servers that such a policy may keep apart. They may not need each other.
+/// Two servers that a network plugin's policy may keep apart. They may not need each other.
 #[derive(Clone, Debug)]
 pub(crate) struct UndecidedLink {
     pub(crate) from: ContainerId,
@@ -42,42 +47,49 @@ pub(crate) struct UndecidedLink {
     pub(crate) policy: PluginPolicy,
 }
 
+/// The effect of the network policies on a connection between two workloads.
 pub(super) enum Access {
     /// No policy isolates either workload.
     Open,
+    /// Policies apply, and they allow the connection.
     Admitted,
     Blocked {
         why: String,
         place: Place,
     },
-    /// A policy of a network plugin may block it.
+    /// A policy of a network plugin may block the connection.
     LeftToPlugin(PluginPolicy),
-    /// With the reason.
+    /// The manifests do not decide it, for this reason.
     Unknown(String),
 }
 
-/// `port` is that of the server's pods.
+/// Decides whether `client` may connect to `server`. `port` is a port of the server's pods, not of
+/// its Service.
 pub(super) fn access(
     set: &Index<'_>,
     client: &Workload<'_>,
     server: &Workload<'_>,
     port: u16,
 ) -> Access {
-    let from = Pod::of(set, client);
-    let to = Pod::of(set, server);
-    let ingress = decide(set, Direction::Ingress, &from, &to, port);
+    let client_pod = Pod::of(set, client);
+    let server_pod = Pod::of(set, server);
+
+    let ingress = decide(set, Direction::Ingress, &client_pod, &server_pod, port);
     if let Decision::Denied(policy) = ingress {
-        return not_admitted(policy, client, port);
+        return ingress_blocked(policy, client, port);
     }
-    let of_client = from.policies(set, Direction::Egress);
-    let lacks_dns = !may_allow_dns(&of_client) && !from.may_get_dns_from_plugin(set);
-    if let Some(policy) = of_client.first().filter(|_| lacks_dns) {
-        return not_let_out(policy, "DNS server");
+
+    let egress_policies = client_pod.policies(set, Direction::Egress);
+    let lacks_dns = !may_allow_dns(&egress_policies) && !client_pod.may_get_dns_from_plugin(set);
+    if lacks_dns && let Some(policy) = egress_policies.first() {
+        return egress_blocked(policy, "DNS server");
     }
-    match (ingress, decide(set, Direction::Egress, &from, &to, port)) {
-        (_, Decision::Denied(policy)) => not_let_out(policy, &format!("Redis at port {port}")),
+
+    let egress = decide(set, Direction::Egress, &client_pod, &server_pod, port);
+    match (ingress, egress) {
+        (_, Decision::Denied(policy)) => egress_blocked(policy, &format!("Redis at port {port}")),
         (Decision::LeftToPlugin(policy), _) | (_, Decision::LeftToPlugin(policy)) => {
-            Access::LeftToPlugin(PluginPolicy::of(policy))
+            Access::LeftToPlugin(PluginPolicy::new(policy))
         }
         (Decision::Unknown(why), _) | (_, Decision::Unknown(why)) => Access::Unknown(why),
         (Decision::Open, Decision::Open) => Access::Open,
@@ -85,24 +97,28 @@ pub(super) fn access(
     }
 }
 
-/// By namespace, why a run may drop traffic between servers that production allows: it enforces
-/// only the standard policies.
+/// Returns, by namespace, why a run may drop traffic between servers that production allows. That
+/// happens if both a standard policy and a plugin's policy apply, since a run enforces only the
+/// first.
 pub(super) fn enforced_in_part(set: &Index<'_>, roles: &Roles) -> HashMap<String, String> {
     let mut reasons = HashMap::new();
-    for workload in roles.servers().filter_map(|server| Workload::of(set.get(&server.id.workload)?))
-    {
+    for server in roles.servers() {
+        let Some(workload) = set.get(&server.id.workload).and_then(Workload::of) else { continue };
         let pod = Pod::of(set, &workload);
-        let mut isolated = Direction::BOTH
+
+        let plugin_policy = Direction::BOTH
             .into_iter()
-            .filter(|direction| !pod.policies(set, *direction).is_empty());
-        if let Some(policy) = isolated.find_map(|direction| pod.plugin_policy(set, direction)) {
+            .filter(|direction| !pod.policies(set, *direction).is_empty())
+            .find_map(|direction| pod.plugin_policy(set, direction));
+        if let Some(policy) = plugin_policy {
             reasons.insert(pod.namespace.to_owned(), not_evaluated(policy));
         }
     }
     reasons
 }
 
-/// Those that lead into each namespace.
+/// Returns the links between servers that a plugin's policy may block, by the namespace that they
+/// lead into.
 pub(super) fn undecided_links(
     set: &Index<'_>,
     roles: &Roles,
@@ -111,31 +127,32 @@ pub(super) fn undecided_links(
     if set.plugin_policies.is_empty() {
         return links;
     }
+
     let followers = followers_by_namespace(roles);
-    for to in roles.servers() {
-        let namespace = &to.id.workload.namespace;
-        let others = followers.get(namespace.as_str()).into_iter().flatten().copied();
-        let near = others.filter(|from| from.id != to.id).chain([to]);
-        links
-            .entry(namespace.clone())
-            .or_default()
-            .extend(near.filter_map(|from| undecided_link(set, from, to)));
+    for target in roles.servers() {
+        let namespace = &target.id.workload.namespace;
+        let nearby = followers.get(namespace.as_str()).into_iter().flatten().copied();
+
+        // The pods of one workload may connect to each other too.
+        let peers = nearby.filter(|follower| follower.id != target.id).chain([target]);
+        let undecided = peers.filter_map(|peer| undecided_link(set, peer, target));
+        links.entry(namespace.clone()).or_default().extend(undecided);
     }
     links
 }
 
-/// The replicas and Sentinels that may connect into each namespace: their own, and one that the
-/// name of their master has.
+/// Returns the replicas and Sentinels that may connect into each namespace. Each is listed for its
+/// own namespace, and for any namespace in the host name of its master.
 fn followers_by_namespace(roles: &Roles) -> HashMap<&str, Vec<&Server>> {
     let replicas = roles
         .redis
         .iter()
-        .filter(|redis| redis.replicates || redis.server.configured_masters().next().is_some());
+        .filter(|redis| redis.replicates || redis.server.configured_masters().next().is_some())
+        .map(|redis| &redis.server);
+    let sentinels = roles.sentinels.iter().map(|sentinel| &sentinel.server);
+
     let mut followers: HashMap<&str, Vec<&Server>> = HashMap::new();
-    for server in replicas
-        .map(|redis| &redis.server)
-        .chain(roles.sentinels.iter().map(|sentinel| &sentinel.server))
-    {
+    for server in replicas.chain(sentinels) {
         let mut namespaces: HashSet<&str> =
             server.configured_masters().flat_map(|host| host.split('.').skip(1)).collect();
         namespaces.insert(&server.id.workload.namespace);
@@ -146,91 +163,132 @@ fn followers_by_namespace(roles: &Roles) -> HashMap<&str, Vec<&Server>> {
     followers
 }
 
-/// The port at which the nodes of a Cluster talk to each other.
+/// Returns the port at which the nodes of a Redis Cluster talk to each other, or `None` if the
+/// server is no such node.
 fn bus_port(server: &Server) -> Option<u16> {
+    if !server.config.is_on("cluster-enabled", false) {
+        return None;
+    }
+
     let configured = server
         .config
         .value("cluster-port")
         .and_then(|port| port.parse::<u16>().ok())
         .filter(|port| *port != 0);
-    configured
-        .or(server.entrance().0.checked_add(BUS_OFFSET))
-        .filter(|_| server.config.is_on("cluster-enabled", false))
+    let (client_port, _) = server.entrance();
+    configured.or(client_port.checked_add(BUS_PORT_OFFSET))
 }
 
 fn undecided_link(set: &Index<'_>, from: &Server, to: &Server) -> Option<UndecidedLink> {
     let client = Workload::of(set.get(&from.id.workload)?)?;
     let server = Workload::of(set.get(&to.id.workload)?)?;
-    let port = to.entrance().0;
-    let policy = PluginPolicy::of(
-        [port]
-            .into_iter()
-            .chain(bus_port(to))
-            .find_map(|port| left_to_plugin(set, &client, &server, port))?,
-    );
+
+    let (client_port, _) = to.entrance();
+    let mut ports = vec![client_port];
+    ports.extend(bus_port(to));
+    let policy = ports.into_iter().find_map(|port| left_to_plugin(set, &client, &server, port))?;
+
+    let policy = PluginPolicy::new(policy);
     Some(UndecidedLink { from: from.id.clone(), to: to.id.clone(), policy })
 }
 
-fn not_let_out(policy: &Object, destination: &str) -> Access {
+fn egress_blocked(policy: &Object, destination: &str) -> Access {
     let why = format!("NetworkPolicy {} lets it reach no {destination}", policy.name());
     Access::Blocked { why, place: policy.place_of(Direction::Egress.rules()) }
 }
 
-/// Points at the kustomization that adds the label, or at the client's label that differs from it,
-/// or else at the policy.
-fn not_admitted(policy: &Object, client: &Workload<'_>, port: u16) -> Access {
+/// The `podSelector` of one peer in an ingress rule.
+struct PeerSelector<'p> {
+    /// The JSON pointer to the rule's `from` list.
+    peers_pointer: String,
+    /// The JSON pointer to the selector.
+    pointer: String,
+    match_labels: &'p Map<String, Value>,
+}
+
+impl PeerSelector<'_> {
+    fn count_matching_labels(&self, client: &Workload<'_>) -> usize {
+        self.match_labels.iter().filter(|(key, value)| has_label(client, key, value)).count()
+    }
+}
+
+fn has_label(workload: &Workload<'_>, key: &str, value: &Value) -> bool {
+    workload.labels().get(key) == Some(value)
+}
+
+/// Among the ingress selectors that ask for a label which the client lacks, returns the one that
+/// shares the most labels with the client.
+fn nearest_selector<'p>(policy: &'p Object, client: &Workload<'_>) -> Option<PeerSelector<'p>> {
     let mut selectors = Vec::new();
-    for (rule, _) in policy.items_at("/spec/ingress") {
-        for (at, peer) in policy.items_at(&format!("{rule}/from")) {
-            selectors.push((
-                format!("{rule}/from"),
-                format!("{at}/podSelector"),
-                json::map(peer, "/podSelector/matchLabels"),
-            ));
+    for (rule_pointer, _) in policy.items_at("/spec/ingress") {
+        let peers_pointer = format!("{rule_pointer}/from");
+        for (peer_pointer, peer) in policy.items_at(&peers_pointer) {
+            selectors.push(PeerSelector {
+                peers_pointer: peers_pointer.clone(),
+                pointer: format!("{peer_pointer}/podSelector"),
+                match_labels: json::map(peer, "/podSelector/matchLabels"),
+            });
         }
     }
-    let shared = |wanted: &Map<String, Value>| {
-        wanted.iter().filter(|(key, value)| client.labels().get(*key) == Some(value)).count()
-    };
-    let nearest = selectors
-        .iter()
-        .filter(|(.., wanted)| shared(wanted) < wanted.len())
-        .max_by_key(|(.., wanted)| shared(wanted));
-    let lacking = nearest.and_then(|(.., wanted)| {
-        wanted.iter().find(|(key, value)| client.labels().get(*key) != Some(value))
-    });
+
+    selectors
+        .into_iter()
+        .filter(|selector| selector.count_matching_labels(client) < selector.match_labels.len())
+        .max_by_key(|selector| selector.count_matching_labels(client))
+}
+
+/// Explains why a policy does not admit a client.
+///
+/// If the client lacks a label, the location is the kustomization that adds the label to the
+/// policy, or else the client's label with the wrong value. Otherwise the location is the policy.
+fn ingress_blocked(policy: &Object, client: &Workload<'_>, port: u16) -> Access {
     let why = format!("NetworkPolicy {} does not admit its pods at port {port}", policy.name());
-    let Some(((peers, selector, _), (key, value))) = nearest.zip(lacking) else {
-        return Access::Blocked { why, place: policy.place_of("/spec/ingress") };
-    };
-    let why = format!("{why}; it asks for the label {key}: {}", value.as_str().unwrap_or_default());
-    if let Some(place) = added_by_kustomization(policy, selector, key) {
-        return Access::Blocked {
-            why: format!("{why}, which the kustomization adds to its selectors"),
-            place,
-        };
+
+    if let Some(selector) = nearest_selector(policy, client) {
+        let mut labels = selector.match_labels.iter();
+        if let Some((key, value)) = labels.find(|(key, value)| !has_label(client, key, value)) {
+            let value = value.as_str().unwrap_or_default();
+            let why = format!("{why}; it asks for the label {key}: {value}");
+            return missing_label(policy, client, &selector, key, why);
+        }
     }
-    let place = match client.labels().get(key) {
-        Some(_) => client.object.place_of(&crate::manifest::object::pointer::join(
-            &format!("{}/metadata/labels", client.template),
-            key,
-        )),
-        None => policy.place_of(peers),
+    Access::Blocked { why, place: policy.place_of("/spec/ingress") }
+}
+
+/// Finds the location to fix when the client does not match the label `key` of a selector.
+fn missing_label(
+    policy: &Object,
+    client: &Workload<'_>,
+    selector: &PeerSelector<'_>,
+    key: &str,
+    why: String,
+) -> Access {
+    if let Some(place) = added_by_kustomization(policy, &selector.pointer, key) {
+        let why = format!("{why}, which the kustomization adds to its selectors");
+        return Access::Blocked { why, place };
+    }
+
+    let place = if client.labels().contains_key(key) {
+        let labels_pointer = format!("{}/metadata/labels", client.template);
+        client.object.place_of(&pointer::join(&labels_pointer, key))
+    } else {
+        policy.place_of(&selector.peers_pointer)
     };
     Access::Blocked { why, place }
 }
 
-/// Which pod selectors of these namespaces' policies match. Workloads with equal results are the
-/// same to the policies.
+/// Returns, for each pod selector in the policies of the two workloads' namespaces, whether it
+/// selects the client. The policies treat clients with equal results alike.
 pub(super) fn class(set: &Index<'_>, client: &Workload<'_>, server: &Workload<'_>) -> Vec<bool> {
     let policies = [client, server]
         .into_iter()
         .flat_map(|workload| set.of_kind("NetworkPolicy", workload.object.namespace()));
     let pod = Pod::of(set, client);
-    let mut class = Vec::new();
+
+    let mut matches = Vec::new();
     for spec in policies.map(|policy| &policy.json["spec"]) {
         let peers = list(spec, "/ingress").iter().flat_map(|rule| list(rule, "/from"));
-        class.extend(peers.chain([spec]).map(|peer| pod.is_selected_by(&peer["podSelector"])));
+        matches.extend(peers.chain([spec]).map(|peer| pod.is_selected_by(&peer["podSelector"])));
     }
-    class
+    matches
 }

@@ -5,158 +5,225 @@ use crate::{
     manifest::{
         Container, Index, Place, Workload,
         object::json,
-        redis::roles::{Redis, Volume},
+        redis::roles::{Redis, Variable, Volume},
     },
 };
 use std::collections::HashMap;
 
-/// Programs whose last argument is where they write.
-const COPIERS: [&str; 11] =
+/// Programs whose last argument is the destination.
+const COPY_PROGRAMS: [&str; 11] =
     ["cp", "mv", "install", "rsync", "scp", "rclone", "aws", "gsutil", "gcloud", "mc", "s3cmd"];
-/// Words that the file to write follows.
-const OUTPUTS: [&str; 6] = [">", "-o", "-O", "--output", "--file", "--rdb"];
+/// Options and operators that are followed by the file to write.
+const OUTPUT_OPTIONS: [&str; 6] = [">", "-o", "-O", "--output", "--file", "--rdb"];
 
+/// A container that restores the snapshot of a Redis from a backup.
 #[derive(Clone, Debug)]
 pub(crate) struct Restore {
-    /// `init container restore`, `Job shop/restore`.
+    /// The container as reports name it: `init container restore`, or `Job shop/restore`.
     pub(crate) by: String,
     pub(crate) place: Place,
-    /// The name of the snapshot that it writes.
+    /// The name of the snapshot file that the container writes.
     pub(crate) file: String,
-    /// It makes an append-only file of the snapshot, or starts a Redis itself.
+    /// Whether the container converts the snapshot to an append-only file, or starts a Redis
+    /// itself.
     pub(crate) converts: bool,
 }
 
-/// The workloads that mount each claim, by namespace and name. The claim of a StatefulSet's pod is
-/// there without its ordinal too.
-pub(super) fn by_claim<'s>(
-    set: &Index<'s>,
-) -> HashMap<(&'s str, &'s str), Vec<(Workload<'s>, &'s str)>> {
-    let mut all: HashMap<_, Vec<_>> = HashMap::new();
-    for workload in
-        set.all.workloads().filter(|workload| !workload.lasts() || workload.object.is_of_compose())
-    {
-        for (_, volume) in workload.object.items_at(&format!("{}/volumes", workload.pod_spec())) {
+/// A workload's volume that uses a PersistentVolumeClaim.
+pub(super) struct ClaimMount<'s> {
+    workload: Workload<'s>,
+    volume: &'s str,
+}
+
+/// The users of each claim, by the claim's namespace and name.
+pub(super) type ClaimMounts<'s> = HashMap<(&'s str, &'s str), Vec<ClaimMount<'s>>>;
+
+/// A container's command line, or a mounted file that the command line names.
+struct RestoreScript {
+    text: String,
+    place: Place,
+}
+
+/// Lists the claims of the workloads that may restore a backup: those that run to completion, and
+/// Compose services. The claim of a StatefulSet's first pod is also listed without its ordinal.
+pub(super) fn by_claim<'s>(set: &Index<'s>) -> ClaimMounts<'s> {
+    let mut mounts: ClaimMounts<'s> = HashMap::new();
+    for workload in set.all.workloads() {
+        if workload.lasts() && !workload.object.is_of_compose() {
+            continue;
+        }
+
+        let namespace = workload.object.namespace();
+        let volumes_pointer = format!("{}/volumes", workload.pod_spec());
+        for (_, volume) in workload.object.items_at(&volumes_pointer) {
             let claim = json::text(volume, "/persistentVolumeClaim/claimName");
-            for name in [Some(claim), claim.strip_suffix("-0")].into_iter().flatten() {
-                all.entry((workload.object.namespace(), name))
-                    .or_default()
-                    .push((workload, json::text(volume, "/name")));
+            let mut names = vec![claim];
+            names.extend(claim.strip_suffix("-0"));
+
+            for name in names {
+                let mount = ClaimMount { workload, volume: json::text(volume, "/name") };
+                mounts.entry((namespace, name)).or_default().push(mount);
             }
         }
     }
-    all
+    mounts
 }
 
-pub(super) fn find(
-    set: &Index<'_>,
-    redis: &Redis,
-    by_claim: &HashMap<(&str, &str), Vec<(Workload<'_>, &str)>>,
-) -> Option<Restore> {
-    let (key, own) =
-        (&redis.server.id.workload, Workload::of(set.get(&redis.server.id.workload)?)?);
-    let volume = own.object.str_at(&format!("{}/name", redis.data.mount))?;
+/// Finds the restore of a Redis: in its own init containers, or else in another workload that
+/// mounts its data volume.
+pub(super) fn find(set: &Index<'_>, redis: &Redis, mounts: &ClaimMounts<'_>) -> Option<Restore> {
+    let key = &redis.server.id.workload;
+    let workload = Workload::of(set.get(key)?)?;
+    let data_volume = workload.object.str_at(&format!("{}/name", redis.data.mount))?;
+
+    if !workload.object.is_of_compose() {
+        for container in workload.containers().filter(|container| container.init) {
+            let title = format!("init container {}", container.name());
+            if let Some(restore) = find_in_container(set, redis, &container, data_volume, &title) {
+                return Some(restore);
+            }
+        }
+    }
+
     let claim = match &redis.data.volume {
-        Volume::Claim { name, .. } => Some(name.clone()),
-        Volume::Template { name } => Some(format!("{name}-{}", key.name)),
-        _ => None,
+        Volume::Claim { name, .. } => name.clone(),
+        Volume::Template { name } => format!("{name}-{}", key.name),
+        _ => return None,
     };
-    let mut init =
-        own.containers().filter(|container| container.init && !own.object.is_of_compose());
-    init.find_map(|container| {
-        in_container(
-            set,
-            redis,
-            &container,
-            volume,
-            &format!("init container {}", container.name()),
-        )
-    })
-    .or_else(|| {
-        let claim = claim?;
-        by_claim.get(&(key.namespace.as_str(), claim.as_str()))?.iter().find_map(
-            |(other, volume)| {
-                let mut containers = other.containers().filter(|_| other.object.key() != *key);
-                containers.find_map(|container| {
-                    in_container(set, redis, &container, volume, &other.object.subject())
-                })
-            },
-        )
-    })
+    for mount in mounts.get(&(key.namespace.as_str(), claim.as_str()))? {
+        if mount.workload.object.key() == *key {
+            continue;
+        }
+
+        let title = mount.workload.object.subject();
+        for container in mount.workload.containers() {
+            if let Some(restore) = find_in_container(set, redis, &container, mount.volume, &title) {
+                return Some(restore);
+            }
+        }
+    }
+    None
 }
 
-fn in_container(
+/// Returns a restore if the container writes the snapshot file of `redis` to `volume`. `title`
+/// names the container in reports.
+fn find_in_container(
     set: &Index<'_>,
     redis: &Redis,
     container: &Container<'_>,
     volume: &str,
-    by: &str,
+    title: &str,
 ) -> Option<Restore> {
     let (_, mount) = container.items("volumeMounts").find(|(_, mount)| mount["name"] == volume)?;
-    let below = redis.data.dir.strip_prefix(&redis.data.mount_path)?;
-    let directory = format!("{}{below}", json::text(mount, "/mountPath").trim_end_matches('/'));
-    let items: Vec<_> =
-        ["command", "args"].into_iter().flat_map(|field| container.items(field)).collect();
-    let command = items.iter().filter_map(|(_, word)| word.as_str()).collect::<Vec<_>>().join(" ");
-    let place = container.workload.object.place_of(&items.last()?.0);
-    let files =
-        set.mounted_files(container).into_iter().filter(|file| command.contains(&file.path));
-    let mut scripts: Vec<(String, Place)> = files.map(|file| (file.content, file.place)).collect();
-    scripts.push((command, place));
+    let mount_path = json::text(mount, "/mountPath").trim_end_matches('/');
+    let subdirectory = redis.data.dir.strip_prefix(&redis.data.mount_path)?;
+    let data_directory = format!("{mount_path}{subdirectory}");
+
+    let scripts = container_scripts(set, container)?;
     let variables = set.environment(container);
-    let names = [redis.server.config.value("dbfilename").unwrap_or("dump.rdb"), "dump.rdb"];
-    scripts.into_iter().find_map(|(script, place)| {
-        let known = variables
-            .iter()
-            .filter_map(|variable| Some((&variable.name, variable.value.as_ref()?)));
-        let script = known.fold(script, |script, (name, value)| {
-            script
-                .replace(&format!("${{{name}}}"), value)
-                .replace(&format!("${name}/"), &format!("{value}/"))
-        });
-        let writes =
-            |name: &&str| written(&script).any(|path| path == format!("{directory}/{name}"));
-        let lower = script.to_lowercase();
-        let converts = written(&script).any(|path| path.contains("appendonly"))
-            || products::mentions_redis_with(&lower, "-server ")
-            || lower.contains("set appendonly");
-        Some(Restore {
-            by: by.to_owned(),
-            place,
-            file: names.into_iter().find(writes)?.to_owned(),
-            converts,
-        })
-    })
+    let snapshot_names =
+        [redis.server.config.value("dbfilename").unwrap_or("dump.rdb"), "dump.rdb"];
+
+    for script in scripts {
+        let text = substitute_variables(script.text, &variables);
+        for name in snapshot_names {
+            let snapshot = format!("{data_directory}/{name}");
+            if written_files(&text).any(|path| path == snapshot) {
+                return Some(Restore {
+                    by: title.to_owned(),
+                    place: script.place,
+                    file: name.to_owned(),
+                    converts: converts_snapshot(&text),
+                });
+            }
+        }
+    }
+    None
 }
 
-/// The files that a script copies or downloads.
-fn written(script: &str) -> impl Iterator<Item = String> {
-    let lines = script.lines().filter(|line| !line.trim_start().starts_with('#'));
-    lines.flat_map(|line| line.split([';', '&', '|'])).filter_map(|command| {
-        let command = command.replace('>', " > ");
-        let words: Vec<&str> =
-            command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
-        let arguments: Vec<&str> = words
-            .iter()
-            .copied()
-            .take_while(|word| *word != ">")
-            .filter(|word| !word.starts_with('-') && *word != "2")
-            .collect();
-        match arguments[..] {
-            [.., from, to] if words.iter().any(|word| COPIERS.contains(word)) => {
-                let is_file = to.rsplit('/').next().is_some_and(|name| name.contains('.'));
-                Some(if is_file {
-                    to.to_owned()
-                } else {
-                    format!("{}/{}", to.trim_end_matches('/'), from.rsplit('/').next()?)
-                })
-            }
-            _ => words
-                .windows(2)
-                .find(|pair| OUTPUTS.contains(&pair[0]))
-                .map(|pair| pair[1].to_owned()),
+/// Returns the mounted files that a container's command line names, and then the command line
+/// itself. Returns `None` if the container has neither `command` nor `args`.
+fn container_scripts(set: &Index<'_>, container: &Container<'_>) -> Option<Vec<RestoreScript>> {
+    let items: Vec<_> =
+        ["command", "args"].into_iter().flat_map(|field| container.items(field)).collect();
+    let (last_pointer, _) = items.last()?;
+    let words: Vec<&str> = items.iter().filter_map(|(_, word)| word.as_str()).collect();
+    let command = words.join(" ");
+
+    let mut scripts = Vec::new();
+    for file in set.mounted_files(container) {
+        if command.contains(&file.path) {
+            scripts.push(RestoreScript { text: file.content, place: file.place });
         }
-    })
+    }
+
+    let place = container.workload.object.place_of(last_pointer);
+    scripts.push(RestoreScript { text: command, place });
+    Some(scripts)
+}
+
+/// Replaces `${NAME}` and `$NAME/` for each variable whose value is known.
+fn substitute_variables(mut script: String, variables: &[Variable]) -> String {
+    for variable in variables {
+        let name = &variable.name;
+        if let Some(value) = &variable.value {
+            script = script
+                .replace(&format!("${{{name}}}"), value)
+                .replace(&format!("${name}/"), &format!("{value}/"));
+        }
+    }
+    script
+}
+
+/// Returns [`Restore::converts`] for a script.
+fn converts_snapshot(script: &str) -> bool {
+    let lowercase = script.to_lowercase();
+    written_files(script).any(|path| path.contains("appendonly"))
+        || products::mentions_redis_with(&lowercase, "-server ")
+        || lowercase.contains("set appendonly")
+}
+
+/// Returns the paths that a script copies or downloads to.
+fn written_files(script: &str) -> impl Iterator<Item = String> {
+    script
+        .lines()
+        .filter(|line| !line.trim_start().starts_with('#'))
+        .flat_map(|line| line.split([';', '&', '|']))
+        .filter_map(written_file)
+}
+
+/// Returns the path that one shell command writes, if it is a copy or has an output option.
+fn written_file(command: &str) -> Option<String> {
+    let command = command.replace('>', " > ");
+    let words: Vec<&str> =
+        command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
+
+    // A `2` is left over from `2>`.
+    let operands: Vec<&str> = words
+        .iter()
+        .copied()
+        .take_while(|word| *word != ">")
+        .filter(|word| !word.starts_with('-') && *word != "2")
+        .collect();
+    let is_copy = words.iter().any(|word| COPY_PROGRAMS.contains(word));
+    if is_copy && let [.., source, destination] = operands[..] {
+        return copied_file(source, destination);
+    }
+
+    let option_index = words.iter().position(|word| OUTPUT_OPTIONS.contains(word))?;
+    let output = *words.get(option_index + 1)?;
+    Some(output.to_owned())
+}
+
+/// Returns the path of a copy. A destination without a dot in its name is taken to be a directory.
+fn copied_file(source: &str, destination: &str) -> Option<String> {
+    let is_file = destination.rsplit('/').next().is_some_and(|name| name.contains('.'));
+    if is_file {
+        return Some(destination.to_owned());
+    }
+
+    let file_name = source.rsplit('/').next()?;
+    Some(format!("{}/{file_name}", destination.trim_end_matches('/')))
 }
 
 #[cfg(test)]
@@ -170,6 +237,6 @@ mod tests {
     #[case("# cp /b/latest.rdb /data/dump.rdb", false)]
     #[case("rm -f /data/dump.rdb", false)]
     fn a_restore_writes_the_snapshot(#[case] script: &str, #[case] restores: bool) {
-        assert_eq!(super::written(script).any(|path| path == "/data/dump.rdb"), restores);
+        assert_eq!(super::written_files(script).any(|path| path == "/data/dump.rdb"), restores);
     }
 }

@@ -1,5 +1,7 @@
-//! The connections during an upgrade. A container reads its variables once, so a workload that is
-//! not restarted keeps the old ones.
+//! Finds the connections that exist during an upgrade from one version of a set to another.
+//!
+//! A container reads its variables once, so a workload that is not restarted keeps the old values.
+//! An old client may therefore meet the new Redis, and a new client the old Redis.
 
 use super::{Applications, Connection, Dial, Login, connection::Outdated};
 use crate::manifest::{
@@ -10,254 +12,321 @@ use crate::manifest::{
 };
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-/// The names of the ConfigMaps and Secrets that differ.
-pub(crate) fn changed_configuration(old: &ManifestSet, new: &ManifestSet) -> BTreeSet<String> {
-    let differing = |one: &ManifestSet, other: Index<'_>| {
-        let all = one.of_kind("ConfigMap").chain(one.of_kind("Secret"));
-        let all = all.filter(|object| {
-            other.get(&object.key()).is_none_or(|other| other.json != object.json)
-        });
-        all.map(|object| object.name().to_owned()).collect::<BTreeSet<_>>()
-    };
-    &differing(old, Index::of(new)) | &differing(new, Index::of(old))
+/// A workload whose pods keep running through the upgrade.
+struct RunningWorkload<'n> {
+    /// The workload in the new set.
+    workload: Workload<'n>,
+    /// How it is known that its pods keep their old settings.
+    source: Source,
 }
 
-/// Whether its annotations ask Reloader or Wave to restart a workload when these ConfigMaps and
-/// Secrets change.
+/// A connection that works at first, with its dial.
+#[derive(Clone, Copy)]
+struct DialedConnection<'c> {
+    connection: &'c Connection,
+    dial: &'c Dial,
+}
+
+/// Returns the names of the ConfigMaps and Secrets that were added, removed or changed.
+pub(crate) fn changed_configuration(old: &ManifestSet, new: &ManifestSet) -> BTreeSet<String> {
+    let mut names = differing_configuration(old, &Index::of(new));
+    names.extend(differing_configuration(new, &Index::of(old)));
+    names
+}
+
+/// Returns the names of the ConfigMaps and Secrets of `set` that `other` lacks, or has with other
+/// content.
+fn differing_configuration(set: &ManifestSet, other: &Index<'_>) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for object in set.of_kind("ConfigMap").chain(set.of_kind("Secret")) {
+        let counterpart = other.get(&object.key());
+        if counterpart.is_none_or(|counterpart| counterpart.json != object.json) {
+            names.insert(object.name().to_owned());
+        }
+    }
+    names
+}
+
+/// Whether a workload's annotations ask Reloader or Wave to restart it when the ConfigMaps and
+/// Secrets with the names in `changed` change.
 pub(crate) fn is_reloaded(workload: &Object, changed: &BTreeSet<String>) -> bool {
-    let mut annotations = ["/metadata/annotations", "/spec/template/metadata/annotations"]
+    ["/metadata/annotations", "/spec/template/metadata/annotations"]
         .into_iter()
-        .flat_map(|at| json::texts(&workload.json, at));
-    annotations.any(|(key, value)| match key.split_once("reloader.stakater.com/") {
+        .flat_map(|pointer| json::texts(&workload.json, pointer))
+        .any(|(key, value)| annotation_requests_restart(&key, &value, changed))
+}
+
+fn annotation_requests_restart(key: &str, value: &str, changed: &BTreeSet<String>) -> bool {
+    match key.split_once("reloader.stakater.com/") {
         Some((_, "reload")) => {
             value.split(',').any(|name| changed.contains(name.trim()) || name.contains('*'))
         }
         Some((_, "auto" | "search")) => value == "true",
         _ => key == "wave.pusher.com/update-on-config-change" && value == "true",
-    })
+    }
 }
 
 fn variables(set: &Index<'_>, workload: &Workload<'_>) -> Vec<Variable> {
     workload.containers().flat_map(|container| set.environment(&container)).collect()
 }
 
-/// By subject, the workloads whose pods go on running, and how it is known that they keep their
-/// settings.
-fn not_restarted<'n>(
+/// Returns the name and the value of each variable of a workload.
+fn variable_values(set: &Index<'_>, workload: &Workload<'_>) -> Vec<(String, Option<String>)> {
+    variables(set, workload).into_iter().map(|variable| (variable.name, variable.value)).collect()
+}
+
+/// Returns the workloads that the upgrade does not restart, by the names that reports give them.
+fn running_workloads<'n>(
     old: &ManifestSet,
     new: &'n ManifestSet,
-) -> HashMap<String, (Workload<'n>, Source)> {
-    let (changed, before, after) =
-        (changed_configuration(old, new), Index::of(old), Index::of(new));
-    let values =
-        |all: Vec<Variable>| all.into_iter().map(|variable| (variable.name, variable.value));
-    let entry = |workload: Workload<'n>| {
-        let was = Workload::of(before.get(&workload.object.key())?)
-            .filter(|was| was.lasts() && was.replicas() != Some(0))?;
-        if was.object.at(was.template) != workload.object.at(workload.template)
-            || is_reloaded(workload.object, &changed)
-        {
-            return None;
+) -> HashMap<String, RunningWorkload<'n>> {
+    let changed = changed_configuration(old, new);
+    let old_index = Index::of(old);
+    let new_index = Index::of(new);
+
+    let mut running = HashMap::new();
+    for workload in new.workloads() {
+        let Some(previous) = old_index.get(&workload.object.key()).and_then(Workload::of) else {
+            continue;
+        };
+        let had_pods = previous.lasts() && previous.replicas() != Some(0);
+        let has_new_template =
+            previous.object.at(previous.template) != workload.object.at(workload.template);
+        if !had_pods || has_new_template || is_reloaded(workload.object, &changed) {
+            continue;
         }
+
         let has_other_variables =
-            values(variables(&before, &was)).ne(values(variables(&after, &workload)));
-        Some((
-            workload.object.subject(),
-            (
-                workload,
-                Source::written_if(has_other_variables, "it reads its files only at its start"),
-            ),
-        ))
+            variable_values(&old_index, &previous) != variable_values(&new_index, &workload);
+        let source =
+            Source::written_if(has_other_variables, "it reads its files only at its start");
+        running.insert(workload.object.subject(), RunningWorkload { workload, source });
+    }
+    running
+}
+
+/// Whether the password of a Redis comes from a Secret or ConfigMap that is not in the manifests.
+fn has_unknown_password(redis: &Redis) -> bool {
+    let Some(password) = &redis.password else { return false };
+    password.value.is_none() && password.source.is_some()
+}
+
+/// Returns the connection of the clients that go on using the `old` connection, although the
+/// manifests give them other settings. Returns `None` if there are no such clients.
+fn outdated_client_connection(
+    old: &Connection,
+    new_by_client: &HashMap<&String, Vec<DialedConnection<'_>>>,
+    running: &HashMap<String, RunningWorkload<'_>>,
+) -> Option<Connection> {
+    let old_dial = old.working_dial()?;
+
+    let mut clients = Vec::new();
+    for client in &old.clients {
+        let Some(new_connections) = new_by_client.get(client) else { continue };
+        let has_changed = new_connections.iter().all(|new| !new.dial.has_settings_of(old_dial));
+        if has_changed && running.contains_key(client) {
+            clients.push(client.clone());
+        }
+    }
+
+    // The client with the most certain source stands for all of them.
+    clients.sort_by_key(|client| &running[client].source);
+    let first_client = clients.first()?;
+    let RunningWorkload { workload, source } = &running[first_client];
+
+    // The successor is preferably a connection to the same Redis, and then one by the same setting.
+    let successor = *new_by_client[first_client].iter().min_by_key(|new| {
+        (new.connection.redis != old.redis, new.connection.setting != old.setting)
+    })?;
+
+    let mut sources = old.sources.clone();
+    sources.host = sources.host.max(source.clone());
+    let dial = Dial {
+        server: successor.dial.server.clone(),
+        pod: successor.dial.pod.clone(),
+        login: old_dial.login_towards(successor.dial),
+        ..old_dial.clone()
     };
-    new.workloads().filter_map(entry).collect()
+    Some(Connection {
+        workload: workload.object.key(),
+        place: workload.object.place_of(workload.template),
+        address: old.address.clone(),
+        dial: Some(dial),
+        fault: None,
+        outdated: Some(Outdated::Client),
+        clients,
+        sources,
+        ..successor.connection.clone()
+    })
 }
 
 impl Connection {
-    /// Its dial, if the manifests show nothing that makes it fail from the start.
-    fn sound_dial(&self) -> Option<&Dial> {
-        self.dial
-            .as_ref()
-            .filter(|_| self.fault.as_ref().is_none_or(|fault| fault.kind.needs_event()))
+    /// Returns the dial, unless the manifests show that the connection fails from the start.
+    fn working_dial(&self) -> Option<&Dial> {
+        let fails_at_once = self.fault.as_ref().is_some_and(|fault| !fault.kind.needs_event());
+        if fails_at_once { None } else { self.dial.as_ref() }
     }
 }
 
 impl Dial {
-    fn has_settings_of(&self, other: &Self) -> bool {
-        (&self.hosts, &self.via, self.database, self.tls, &self.login)
-            == (&other.hosts, &other.via, other.database, other.tls, &other.login_towards(self))
+    /// Whether this new dial comes from the same client settings as the `old` one.
+    fn has_settings_of(&self, old: &Self) -> bool {
+        let has_same_address = self.hosts == old.hosts && self.via == old.via;
+        let has_same_options = self.database == old.database && self.tls == old.tls;
+        has_same_address && has_same_options && self.login == old.login_towards(self)
     }
 
-    /// Its login for the Redis of the `new` dial. A password that only one version shows is taken
-    /// to be the same in both.
+    /// Returns the login that this old dial sends to the Redis of the `new` dial. A password that
+    /// only one version shows is taken to be the same in both.
     fn login_towards(&self, new: &Self) -> Login {
-        let is_unknown =
-            self.login == Login::Ours || new.login == Login::Ours && self.login != Login::Anonymous;
-        if is_unknown { new.login.clone() } else { self.login.clone() }
+        match (&self.login, &new.login) {
+            (Login::Ours, _) | (Login::Given { .. }, Login::Ours) => new.login.clone(),
+            _ => self.login.clone(),
+        }
     }
 }
 
 impl Applications {
-    /// Those of the `new` set, with a further connection wherever one end may still have the `old`
-    /// settings.
+    /// Analyzes the `new` set, and adds a connection wherever one end may still have the settings
+    /// of the `old` set.
     pub(crate) fn of_upgrade(old: &ManifestSet, new: &ManifestSet) -> Self {
-        let (before, mut after, running) =
-            (Self::of_set(old), Self::of_set(new), not_restarted(old, new));
+        let before = Self::of_set(old);
+        let mut after = Self::of_set(new);
+        let running = running_workloads(old, new);
+
         for connection in &mut after.connections {
-            let own = before
-                .connections
-                .iter()
-                .filter(|old| old.clients.iter().any(|client| connection.clients.contains(client)));
-            connection.old_logins =
-                own.filter_map(Connection::sound_dial).map(|dial| dial.login.clone()).collect();
+            connection.old_logins = before.working_logins(&connection.clients);
         }
-        let outdated = [
-            after.of_old_clients(&before, &running),
-            after.to_old_redis(&before, &running, [old, new]),
-        ]
-        .concat();
+
+        let mut outdated = after.connections_of_old_clients(&before, &running);
+        outdated.extend(after.connections_to_old_redis(&before, &running, old, new));
         for connection in outdated {
+            let index = after.connections.len();
             for redis in &connection.redis {
-                after.by_redis.entry(redis.clone()).or_default().push(after.connections.len());
+                after.by_redis.entry(redis.clone()).or_default().push(index);
             }
             after.connections.push(connection);
         }
+
         if !before.names.is_empty() {
-            after.names = Names::of(&ManifestSet {
-                objects: [&old.objects[..], &new.objects[..]].concat(),
-                remarks: Vec::new(),
-            });
+            let objects = [&old.objects[..], &new.objects[..]].concat();
+            after.names = Names::of(&ManifestSet { objects, remarks: Vec::new() });
         }
         after.passwords.extend(before.passwords);
         after
     }
 
-    /// The old connections that the `running` clients keep, although the manifests give them
-    /// others.
-    fn of_old_clients(
-        &self,
-        before: &Self,
-        running: &HashMap<String, (Workload<'_>, Source)>,
-    ) -> Vec<Connection> {
-        let mut current = HashMap::<&String, Vec<(&Connection, &Dial)>>::new();
-        for (connection, dial) in
-            self.connections.iter().filter_map(|one| Some((one, one.sound_dial()?)))
-        {
-            connection
-                .clients
-                .iter()
-                .for_each(|client| current.entry(client).or_default().push((connection, dial)));
+    /// Returns the logins with which any of these clients reach a Redis.
+    fn working_logins(&self, clients: &[String]) -> Vec<Login> {
+        let mut logins = Vec::new();
+        for connection in &self.connections {
+            let is_of_clients = connection.clients.iter().any(|client| clients.contains(client));
+            if is_of_clients && let Some(dial) = connection.working_dial() {
+                logins.push(dial.login.clone());
+            }
         }
-        let kept = |old: &Connection| {
-            let dial = old.sound_dial()?;
-            let has_changed = |client: &String| {
-                current
-                    .get(client)
-                    .is_some_and(|all| all.iter().all(|(_, new)| !new.has_settings_of(dial)))
-            };
-            let mut clients: Vec<String> = old
-                .clients
-                .iter()
-                .filter(|one| running.contains_key(*one) && has_changed(one))
-                .cloned()
-                .collect();
-            clients.sort_by_key(|client| &running[client].1);
-            let (workload, source) = &running[clients.first()?];
-            let (new, new_dial) = *current[&clients[0]]
-                .iter()
-                .min_by_key(|(new, _)| (new.redis != old.redis, new.setting != old.setting))?;
-            let mut sources = old.sources.clone();
-            sources.host = sources.host.max(source.clone());
-            Some(Connection {
-                workload: workload.object.key(),
-                place: workload.object.place_of(workload.template),
-                address: old.address.clone(),
-                dial: Some(Dial {
-                    server: new_dial.server.clone(),
-                    pod: new_dial.pod.clone(),
-                    login: dial.login_towards(new_dial),
-                    ..dial.clone()
-                }),
-                fault: None,
-                outdated: Some(Outdated::Client),
-                clients,
-                sources,
-                ..new.clone()
-            })
-        };
-        before.connections.iter().filter_map(kept).collect()
+        logins
     }
 
-    /// The connections of new pods with a login that no client had before.
-    fn to_old_redis(
+    /// Returns the old connections that the `running` clients keep, although the manifests give
+    /// them new ones.
+    fn connections_of_old_clients(
         &self,
         before: &Self,
-        running: &HashMap<String, (Workload<'_>, Source)>,
-        [old, set]: [&ManifestSet; 2],
+        running: &HashMap<String, RunningWorkload<'_>>,
     ) -> Vec<Connection> {
-        let known: HashSet<_> = before
+        let mut new_by_client: HashMap<&String, Vec<DialedConnection<'_>>> = HashMap::new();
+        for connection in &self.connections {
+            let Some(dial) = connection.working_dial() else { continue };
+            for client in &connection.clients {
+                new_by_client
+                    .entry(client)
+                    .or_default()
+                    .push(DialedConnection { connection, dial });
+            }
+        }
+
+        before
             .connections
             .iter()
-            .filter_map(|one| Some((&one.redis, &one.dial.as_ref()?.login)))
-            .collect();
-        let has_job = set.of_kind("Job").next().is_some();
-        let is_hidden = |redis: &Redis| {
-            redis
-                .password
-                .as_ref()
-                .is_some_and(|password| password.value.is_none() && password.source.is_some())
-        };
-        let invented: HashSet<ObjectKey> = Roles::of(old)
+            .filter_map(|old| outdated_client_connection(old, &new_by_client, running))
+            .collect()
+    }
+
+    /// Returns the connections of restarted pods with a login that no client had before. The old
+    /// Redis may not accept that login.
+    fn connections_to_old_redis(
+        &self,
+        before: &Self,
+        running: &HashMap<String, RunningWorkload<'_>>,
+        old: &ManifestSet,
+        new: &ManifestSet,
+    ) -> Vec<Connection> {
+        let mut old_logins = HashSet::new();
+        for connection in &before.connections {
+            if let Some(dial) = &connection.dial {
+                old_logins.insert((&connection.redis, &dial.login));
+            }
+        }
+
+        let has_job = new.of_kind("Job").next().is_some();
+        let with_unknown_password: HashSet<ObjectKey> = Roles::of(old)
             .redis
             .into_iter()
-            .filter(is_hidden)
+            .filter(has_unknown_password)
             .map(|redis| redis.server.id.workload)
             .collect();
-        let early = |new: &Connection| {
-            let login = &new.sound_dial()?.login;
-            // A Job may create the user in the running Redis.
-            let is_unknown = *login == Login::Ours
-                || has_job && matches!(login, Login::Given { user: Some(_), .. });
-            let is_unknown = is_unknown
-                || *login != Login::Anonymous
-                    && new.redis.iter().any(|redis| invented.contains(redis));
-            let clients: Vec<String> = new
-                .clients
-                .iter()
-                .filter(|client| !running.contains_key(*client))
-                .cloned()
-                .collect();
-            (!is_unknown && !clients.is_empty() && !known.contains(&(&new.redis, login))).then(
-                || Connection {
+
+        let mut outdated = Vec::new();
+        for connection in &self.connections {
+            let Some(dial) = connection.working_dial() else { continue };
+            let is_undecidable = match &dial.login {
+                Login::Ours => true,
+                Login::Anonymous => false,
+                // A Job may create the user in the running Redis.
+                Login::Given { user: Some(_), .. } if has_job => true,
+                Login::Given { .. } => {
+                    connection.redis.iter().any(|redis| with_unknown_password.contains(redis))
+                }
+            };
+            if is_undecidable || old_logins.contains(&(&connection.redis, &dial.login)) {
+                continue;
+            }
+
+            let mut clients = connection.clients.clone();
+            clients.retain(|client| !running.contains_key(client));
+            if !clients.is_empty() {
+                outdated.push(Connection {
                     clients,
                     fault: None,
                     outdated: Some(Outdated::Redis),
-                    ..new.clone()
-                },
-            )
-        };
-        self.connections.iter().filter_map(early).collect()
+                    ..connection.clone()
+                });
+            }
+        }
+        outdated
     }
 
-    /// The workloads with a connection, the Services that they dial, and the ConfigMaps and Secrets
-    /// of their variables.
+    /// Returns the workloads that have a connection, the Services that they dial, and the
+    /// ConfigMaps and Secrets that hold their variables.
     pub(crate) fn client_objects(&self, set: &ManifestSet) -> BTreeSet<ObjectKey> {
-        let (index, clients) = (
-            Index::of(set),
-            self.connections.iter().flat_map(|one| &one.clients).collect::<HashSet<_>>(),
-        );
-        let mut keys: BTreeSet<_> = self
-            .connections
-            .iter()
-            .filter_map(|one| Some(one.dial.as_ref()?.service.clone()))
-            .collect();
-        for workload in
-            set.workloads().filter(|workload| clients.contains(&workload.object.subject()))
-        {
-            keys.extend(
-                variables(&index, &workload)
-                    .into_iter()
-                    .filter_map(|variable| Some(variable.source?.0)),
-            );
+        let index = Index::of(set);
+        let clients: HashSet<&String> =
+            self.connections.iter().flat_map(|connection| &connection.clients).collect();
+
+        let dials = self.connections.iter().filter_map(|connection| connection.dial.as_ref());
+        let mut keys: BTreeSet<ObjectKey> = dials.map(|dial| dial.service.clone()).collect();
+
+        for workload in set.workloads() {
+            if !clients.contains(&workload.object.subject()) {
+                continue;
+            }
+
+            for variable in variables(&index, &workload) {
+                if let Some((holder, _)) = variable.source {
+                    keys.insert(holder);
+                }
+            }
             keys.insert(workload.object.key());
         }
         keys

@@ -1,4 +1,7 @@
-//! Infers what a Redis is used for, from its clients, its name and its own settings.
+//! Infers whether a Redis is used as a cache, a queue or a store.
+//!
+//! The evidence comes from its clients, its own settings and its name. The use decides which
+//! findings matter: a cache may lose its data, for example, and a queue may not.
 
 use super::{
     client::{Bundled, Client, Evidence},
@@ -21,8 +24,8 @@ use crate::{
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// The words that show each use in the name of a setting or of a Redis.
-const WORDS: [(Use, &[&str]); 3] = [
+/// The words that suggest each use, in the name of a setting or of a Redis.
+const USE_WORDS: [(Use, &[&str]); 3] = [
     (
         Use::Cache,
         &["cache", "caching", "caches", "ratelimit", "ratelimiter", "limiter", "rate", "throttle"],
@@ -30,8 +33,8 @@ const WORDS: [(Use, &[&str]); 3] = [
     (Use::Queue, &["queue", "queues", "broker", "jobs", "tasks"]),
     (Use::Store, &["session", "sessions"]),
 ];
-/// Words in the name of a Redis that say nothing of its use.
-const NEUTRAL: [&str; 12] = [
+/// Words in the name of a Redis that say nothing about its use.
+const NEUTRAL_WORDS: [&str; 12] = [
     "master",
     "primary",
     "replica",
@@ -49,7 +52,7 @@ const NEUTRAL: [&str; 12] = [
 const OTHER_BROKERS: [&str; 8] =
     ["amqp", "kafka", "nats", "pubsub", "rabbit", "rabbitmq", "servicebus", "sqs"];
 /// Words in the names of settings that choose a backend.
-const CHOICES: [&str; 8] =
+const BACKEND_WORDS: [&str; 8] =
     ["driver", "store", "type", "backend", "connection", "adapter", "handler", "engine"];
 
 /// What a Redis is used for. It decides which findings matter.
@@ -71,28 +74,33 @@ impl fmt::Display for Use {
     }
 }
 
-/// A use, and how it is known.
+/// The use of a Redis, with the evidence for it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Purpose {
     pub(crate) kind: Use,
     pub(crate) origin: Origin,
-    /// `CELERY_BROKER_URL of service web (compose.yaml:6)`.
+    /// The evidence as reports show it: `CELERY_BROKER_URL of service web (compose.yaml:6)`.
     pub(crate) evidence: String,
 }
 
+/// The kind of evidence for a use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Origin {
+    /// The user states the use in the config file.
     Stated,
+    /// A setting or the command of a client.
     Client,
+    /// The settings of Redis itself.
     Settings,
-    /// A job library, or the name of a worker, of which no setting shows that it uses this Redis.
+    /// A job library or the name of a worker. No setting shows that the jobs are in this Redis.
     Dependency,
+    /// The name of the Redis workload.
     Name,
 }
 
 impl Purpose {
-    /// Whether the user or a setting of a client says so.
+    /// Whether the user or a setting of a client states this use.
     pub(crate) fn is_written(&self) -> bool {
         matches!(self.origin, Origin::Stated | Origin::Client)
     }
@@ -101,6 +109,7 @@ impl Purpose {
         Self { kind, origin: Origin::Stated, evidence: "the config file says so".into() }
     }
 
+    /// Returns how certain the use is.
     pub(crate) fn source(&self) -> Source {
         match self.origin {
             Origin::Name => Source::inferred(format!("Redis is a {}, as its name says", self.kind)),
@@ -109,304 +118,408 @@ impl Purpose {
         }
     }
 
-    fn inferred(kind: Use, origin: Origin, what: &str, place: &Place) -> Self {
-        Self {
-            kind,
-            origin,
-            evidence: format!("{what} ({})", Place { column: 0, ..place.clone() }),
-        }
+    fn inferred(kind: Use, origin: Origin, evidence: &str, place: &Place) -> Self {
+        let line = Place { column: 0, ..place.clone() };
+        Self { kind, origin, evidence: format!("{evidence} ({line})") }
     }
 }
 
-/// `a queue: the config file says so`.
+/// Prints the use and its evidence: `a queue: the config file says so`.
 impl fmt::Display for Purpose {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "a {}: {}", self.kind, self.evidence)
     }
 }
 
-fn named(words: &[String]) -> Option<Use> {
-    let by_word = WORDS
-        .iter()
-        .find(|(_, known)| words.iter().any(|word| known.contains(&word.as_str())))
-        .map(|(kind, _)| *kind);
-    by_word.or_else(|| job_libraries::named_by(words).map(|_| Use::Queue))
+/// Returns the use that these words suggest. The name of a job library suggests a queue.
+fn use_from_words(words: &[String]) -> Option<Use> {
+    for (kind, known_words) in USE_WORDS {
+        if words.iter().any(|word| known_words.contains(&word.as_str())) {
+            return Some(kind);
+        }
+    }
+    job_libraries::named_by(words).map(|_| Use::Queue)
 }
 
-fn has_worker(words: &[String]) -> bool {
+fn has_worker_word(words: &[String]) -> bool {
     words.iter().any(|word| word == "worker" || word == "workers")
 }
 
-/// The last telling word decides: `page-cache` is a cache, and `jobs-portal-redis` is the Redis of a portal.
-fn called(name: &str) -> Option<Use> {
+/// Returns the use that the name of a Redis suggests. The last meaningful word decides:
+/// `page-cache` is a cache, while `jobs-portal-redis` is only the Redis of a portal.
+fn use_from_name(name: &str) -> Option<Use> {
     let mut words = words(name);
-    words.retain(|word| {
-        !products::is_any_server(word)
-            && !NEUTRAL.contains(&word.as_str())
-            && word.parse::<u32>().is_err()
-    });
-    let kinds: Vec<Use> = words.rchunks(1).map_while(named).collect();
-    kinds.first().copied().filter(|first| kinds.iter().all(|kind| kind == first))
+    words.retain(|word| is_meaningful(word));
+
+    let trailing_uses: Vec<Use> = words.rchunks(1).map_while(use_from_words).collect();
+    let last_use = *trailing_uses.first()?;
+    trailing_uses.iter().all(|kind| *kind == last_use).then_some(last_use)
 }
 
-/// Whether a value is `redis`, its address, or a library that needs it.
+/// Whether a word in the name of a Redis may say something about its use.
+fn is_meaningful(word: &str) -> bool {
+    let is_number = word.parse::<u32>().is_ok();
+    !(is_number || products::is_any_server(word) || NEUTRAL_WORDS.contains(&word))
+}
+
+/// Whether the value of a setting is `redis`, the address of a Redis, or a library that needs one.
 fn chooses_redis(setting: &Setting) -> bool {
     let words = words(setting.known().unwrap_or_default());
     words.iter().any(|word| word == "sentinel" || products::starts_with_any_server(word))
         || job_libraries::named_by(&words).is_some()
 }
 
-/// The use for which a setting such as `QUEUE_DRIVER` chooses a backend.
-fn choice(setting: &Setting) -> Option<Use> {
-    let is_choice =
-        setting.has_word(&CHOICES) && setting.known().is_some_and(|value| !value.contains(':'));
-    is_choice.then(|| named(&setting.words))?
+/// Returns the use for which a setting such as `QUEUE_DRIVER` chooses a backend.
+fn backend_use(setting: &Setting) -> Option<Use> {
+    let has_plain_value = setting.known().is_some_and(|value| !value.contains(':'));
+    if !setting.has_word(&BACKEND_WORDS) || !has_plain_value {
+        return None;
+    }
+    use_from_words(&setting.words)
+}
+
+/// Whether a setting such as `QUEUE_DRIVER=database` keeps the jobs outside Redis.
+fn chooses_other_queue(setting: &Setting) -> bool {
+    let ends_with_backend =
+        setting.words.last().is_some_and(|last| BACKEND_WORDS.contains(&last.as_str()));
+    let chooses_queue_backend =
+        ends_with_backend && setting.has_word(&["queue"]) && backend_use(setting).is_some();
+    chooses_queue_backend && !chooses_redis(setting)
+}
+
+/// Whether a setting points to a message broker other than Redis.
+fn is_other_broker(setting: &Setting) -> bool {
+    let names_product = setting.has_word(&["amqp", "rabbitmq", "sqs"]);
+    let may_be_broker_url =
+        setting.has_word(&["broker"]) && setting.known().is_none_or(|value| value.contains("://"));
+    let has_amqp_url = setting.value.as_ref().is_some_and(|value| value.starts_with("amqp"));
+
+    let is_broker = names_product || may_be_broker_url || has_amqp_url;
+    is_broker && !chooses_redis(setting)
+}
+
+/// Whether a setting for Redis is written for this container, and is not part of a bundle.
+fn is_own_redis_setting(setting: &Setting) -> bool {
+    !setting.is_bundled() && (setting.has_product_name() || chooses_redis(setting))
 }
 
 impl Configured<'_> {
+    /// Returns the use that the first host name of the address suggests.
     fn use_of_host(&self) -> Option<Use> {
-        called(self.address.hosts.first()?.0.split('.').next()?).filter(|_| self.is_redis)
+        if !self.is_redis {
+            return None;
+        }
+
+        let (host, _) = self.address.hosts.first()?;
+        use_from_name(host.split('.').next()?)
     }
 
-    /// Whether it is a bare word of a command, as in `wait-for-it page-cache:6379`. That neither shows a cache nor speaks against one.
+    /// Returns the use that this address is dedicated to, as seen from the `current` address. A
+    /// host name counts only if it suggests another use than the current host's.
+    fn dedicated_use(&self, current: &Configured<'_>) -> Option<Use> {
+        use_from_words(&self.setting.words)
+            .or(self.use_of_host().filter(|kind| current.use_of_host() != Some(*kind)))
+    }
+
+    /// Whether the address is a bare word of a command, as in `wait-for-it page-cache:6379`. That
+    /// is no evidence for a cache, and none against it.
     pub(super) fn only_mentions_a_cache(&self) -> bool {
         self.setting.name.is_empty() && self.use_of_host() == Some(Use::Cache)
     }
 }
 
 impl Client<'_> {
-    fn purpose(&self, kind: Use, origin: Origin, what: &str, place: &Place) -> Purpose {
-        Purpose::inferred(
-            kind,
-            origin,
-            &format!("{} {what}", self.container.workload.object.subject()),
-            place,
-        )
+    /// Builds a purpose whose evidence is a statement about this client, such as "runs Celery".
+    fn purpose(&self, kind: Use, origin: Origin, statement: &str, place: &Place) -> Purpose {
+        let evidence = format!("{} {statement}", self.container.workload.object.subject());
+        Purpose::inferred(kind, origin, &evidence, place)
+    }
+
+    fn purpose_from_setting(&self, kind: Use, setting: &Setting) -> Purpose {
+        self.purpose(kind, Origin::Client, &format!("has {}", setting.name), &setting.place)
     }
 
     fn has_other_broker(&self) -> bool {
-        self.settings.iter().any(|setting| {
-            let is_broker = setting.has_word(&["amqp", "rabbitmq", "sqs"])
-                || setting.has_word(&["broker"])
-                    && setting.known().is_none_or(|value| value.contains("://"))
-                || setting.value.as_ref().is_some_and(|value| value.starts_with("amqp"));
-            is_broker && !chooses_redis(setting)
-        })
+        self.settings.iter().any(is_other_broker)
     }
 
-    /// Whether nothing shows that its job library keeps the jobs elsewhere.
+    /// Whether nothing shows that the client's job library keeps its jobs outside Redis.
+    /// `needs_redis` is set for a library that works with no other broker.
     fn may_queue_in_redis(&self, network: &Network<'_>, needs_redis: bool) -> bool {
-        let chooses_another = |setting: &Setting| {
-            let is_last = setting.words.last().is_some_and(|last| CHOICES.contains(&last.as_str()));
-            is_last
-                && setting.has_word(&["queue"])
-                && choice(setting).is_some()
-                && !chooses_redis(setting)
-        };
-        let has_other = || {
-            self.has_other_broker()
-                || network.with_other_broker.contains(self.container.workload.object.namespace())
-        };
-        !self.settings.iter().any(chooses_another) && (needs_redis || !has_other())
+        if self.settings.iter().any(chooses_other_queue) {
+            return false;
+        }
+        if needs_redis {
+            return true;
+        }
+
+        let namespace = self.container.workload.object.namespace();
+        !self.has_other_broker() && !network.with_other_broker.contains(namespace)
     }
 
-    /// The queue of the worker that its command starts.
-    fn of_command(&self, network: &Network<'_>, origin: Origin) -> Option<Purpose> {
+    /// Returns a queue if the container's command starts the worker of a job library.
+    fn queue_from_command(&self, network: &Network<'_>, origin: Origin) -> Option<Purpose> {
         let items: Vec<_> =
             ["command", "args"].into_iter().flat_map(|field| self.container.items(field)).collect();
-        let arguments =
-            items.iter().filter_map(|(_, text)| text.as_str()).flat_map(str::split_whitespace);
-        let programs = arguments
-            .filter(|word| !word.starts_with('-') && !word.contains('=') && !word.contains("://"));
-        let library = job_libraries::named_by(&programs.flat_map(words).collect::<Vec<_>>())?;
-        let place = self.container.workload.object.place_of(&items.first()?.0);
-        self.may_queue_in_redis(network, library.needs_redis)
-            .then(|| self.purpose(Use::Queue, origin, &format!("runs {}", library.name), &place))
+        let program_words: Vec<String> = items
+            .iter()
+            .filter_map(|(_, text)| text.as_str())
+            .flat_map(str::split_whitespace)
+            .filter(|word| !word.starts_with('-') && !word.contains('=') && !word.contains("://"))
+            .flat_map(words)
+            .collect();
+
+        let library = job_libraries::named_by(&program_words)?;
+        if !self.may_queue_in_redis(network, library.needs_redis) {
+            return None;
+        }
+
+        let (first_pointer, _) = items.first()?;
+        let place = self.container.workload.object.place_of(first_pointer);
+        Some(self.purpose(Use::Queue, origin, &format!("runs {}", library.name), &place))
     }
 
-    /// The words in the names of its workload and its container.
-    fn name(&self) -> Vec<String> {
-        words(&format!(
-            "{} {}",
-            self.container.workload.object.written_name(),
-            self.container.name()
-        ))
+    /// Returns the words in the names of the workload and of the container.
+    fn name_words(&self) -> Vec<String> {
+        let workload_name = self.container.workload.object.written_name();
+        words(&format!("{workload_name} {}", self.container.name()))
     }
 
-    /// The queue of a worker such as `celery_worker` or `queue-worker`. A plain `worker` may take its work from anywhere.
-    fn of_name(&self, network: &Network<'_>) -> Option<Purpose> {
-        let (name, object) = (self.name(), self.container.workload.object);
-        let is_worker = match job_libraries::named_by(&name) {
-            _ if name.iter().any(|word| OTHER_BROKERS.contains(&word.as_str())) => false,
-            Some(library) => self.may_queue_in_redis(network, library.needs_redis),
-            None => {
-                has_worker(&name)
-                    && named(&name) == Some(Use::Queue)
-                    && self.may_queue_in_redis(network, false)
-            }
+    /// Returns a queue if the client has a name such as `celery_worker` or `queue-worker`. A plain
+    /// `worker` may take its work from anywhere.
+    fn queue_from_name(&self, network: &Network<'_>) -> Option<Purpose> {
+        let name = self.name_words();
+        if name.iter().any(|word| OTHER_BROKERS.contains(&word.as_str())) {
+            return None;
+        }
+
+        let needs_redis = match job_libraries::named_by(&name) {
+            Some(library) => library.needs_redis,
+            None if has_worker_word(&name) && use_from_words(&name) == Some(Use::Queue) => false,
+            None => return None,
         };
-        is_worker.then(|| {
-            self.purpose(Use::Queue, Origin::Dependency, "has the name of a worker", &object.place)
-        })
+        if !self.may_queue_in_redis(network, needs_redis) {
+            return None;
+        }
+
+        let place = &self.container.workload.object.place;
+        Some(self.purpose(Use::Queue, Origin::Dependency, "has the name of a worker", place))
     }
 
+    /// Returns a queue if a dependency file of the client's source code lists a job library.
+    fn queue_from_dependencies(&self, network: &Network<'_>) -> Option<Purpose> {
+        let (library, place) = self.container.workload.object.job_library()?;
+        if !self.may_queue_in_redis(network, library.needs_redis) {
+            return None;
+        }
+
+        let statement = format!("is built with {}", library.name);
+        Some(self.purpose(Use::Queue, Origin::Dependency, &statement, place))
+    }
+
+    /// Returns how strongly the manifests show that this container uses Redis at all.
     pub(super) fn evidence(&self, network: &Network<'_>) -> Evidence {
         let object = self.container.workload.object;
-        let is_own = |setting: &Setting| {
-            !setting.is_bundled() && (setting.has_product_name() || chooses_redis(setting))
-        };
         if !network.dependencies(object).is_empty() {
-            Evidence::Written
-        } else if self.settings.iter().any(is_own)
-            || object.job_library().is_some()
-            || has_worker(&self.name())
-            || self.of_name(network).is_some()
-        {
-            Evidence::Likely
-        } else {
-            Evidence::Nothing
+            return Evidence::Written;
         }
+
+        if self.settings.iter().any(is_own_redis_setting) || self.looks_like_worker(network) {
+            return Evidence::Likely;
+        }
+        Evidence::Nothing
     }
 
-    /// `None` if the setting is written for this container.
+    fn looks_like_worker(&self, network: &Network<'_>) -> bool {
+        self.container.workload.object.job_library().is_some()
+            || has_worker_word(&self.name_words())
+            || self.queue_from_name(network).is_some()
+    }
+
+    /// Returns the context of a bundled setting, or `None` if the setting is written for this
+    /// container alone.
     pub(super) fn bundled(&self, network: &Network<'_>, setting: &Setting) -> Option<Bundled> {
-        setting.is_bundled().then(|| Bundled {
+        if !setting.is_bundled() {
+            return None;
+        }
+
+        let program = match self.container.workload.object.dockerfile() {
+            Some(dockerfile) => dockerfile.to_string(),
+            None => self.container.image().repository,
+        };
+        Some(Bundled {
             bundles: setting.bundles.clone(),
-            program: self
-                .container
-                .workload
-                .object
-                .dockerfile()
-                .map_or_else(|| self.container.image().repository, ToString::to_string),
+            program,
             evidence: self.evidence(network),
         })
     }
 
-    fn of_dependency_file(&self, network: &Network<'_>) -> Option<Purpose> {
-        let (library, place) = self.container.workload.object.job_library()?;
-        let what = format!("is built with {}", library.name);
-        self.may_queue_in_redis(network, library.needs_redis)
-            .then(|| self.purpose(Use::Queue, Origin::Dependency, &what, place))
-    }
-
-    /// What it uses one address for; empty if nothing shows it. `all` are all its addresses.
+    /// Returns the purposes for which the client uses the address `configured`, which is one of its
+    /// `all_addresses`. The result is empty if nothing shows a purpose.
     pub(super) fn uses(
         &self,
         network: &Network<'_>,
         configured: &Configured<'_>,
-        all: &[Configured<'_>],
+        all_addresses: &[Configured<'_>],
     ) -> Vec<Purpose> {
-        let has = |kind, setting: &Setting| {
-            self.purpose(kind, Origin::Client, &format!("has {}", setting.name), &setting.place)
-        };
-        if let Some(kind) = named(&configured.setting.words) {
-            let has_only_results = kind == Use::Queue
+        // A name such as `CACHE_URL` settles the question.
+        if let Some(kind) = use_from_words(&configured.setting.words) {
+            let holds_only_job_results = kind == Use::Queue
                 && configured.setting.has_word(&["result", "results"])
                 && self.has_other_broker();
-            return Vec::from_iter((!has_only_results).then(|| has(kind, configured.setting)));
+            if holds_only_job_results {
+                return Vec::new();
+            }
+            return vec![self.purpose_from_setting(kind, configured.setting)];
         }
-        let of_setting = |setting: &Setting| {
-            let library = job_libraries::named_by(&setting.words)
-                .filter(|library| self.may_queue_in_redis(network, library.needs_redis));
-            Some(has(
-                choice(setting)
-                    .filter(|_| chooses_redis(setting))
-                    .or(library.map(|_| Use::Queue))?,
-                setting,
-            ))
-        };
-        let of_worker = self.of_command(network, Origin::Client).or_else(|| self.of_name(network));
-        let mut uses: Vec<Purpose> =
-            self.settings.iter().filter_map(of_setting).chain(of_worker).collect();
-        if uses.is_empty() {
-            uses.extend(self.of_dependency_file(network));
+
+        let mut purposes = Vec::new();
+        for setting in &self.settings {
+            if let Some(kind) = self.use_shown_by(network, setting) {
+                purposes.push(self.purpose_from_setting(kind, setting));
+            }
         }
-        // An address of its own says where that use is.
-        let elsewhere = |other: &Configured<'_>| {
-            named(&other.setting.words)
-                .or(other.use_of_host().filter(|kind| configured.use_of_host() != Some(*kind)))
-        };
-        uses.retain(|purpose| all.iter().all(|other| elsewhere(other) != Some(purpose.kind)));
-        uses
+
+        let worker_queue = self
+            .queue_from_command(network, Origin::Client)
+            .or_else(|| self.queue_from_name(network));
+        purposes.extend(worker_queue);
+        if purposes.is_empty() {
+            purposes.extend(self.queue_from_dependencies(network));
+        }
+
+        // A use that has an address of its own does not belong to this address.
+        let dedicated_uses: Vec<Use> =
+            all_addresses.iter().filter_map(|address| address.dedicated_use(configured)).collect();
+        purposes.retain(|purpose| !dedicated_uses.contains(&purpose.kind));
+        purposes
     }
 
-    /// The queue of a worker whose address is in its code: the one Redis that it depends on, or else the only one.
+    /// Returns the use that a setting shows by choosing Redis as a backend, or by being named after
+    /// a job library.
+    fn use_shown_by(&self, network: &Network<'_>, setting: &Setting) -> Option<Use> {
+        if let Some(kind) = backend_use(setting)
+            && chooses_redis(setting)
+        {
+            return Some(kind);
+        }
+
+        let library = job_libraries::named_by(&setting.words)?;
+        self.may_queue_in_redis(network, library.needs_redis).then_some(Use::Queue)
+    }
+
+    /// Finds the queue of a worker that has the address of Redis in its code. That Redis is the
+    /// only one that the worker depends on, or else the only one in its namespace.
     pub(super) fn implied_queue(&self, network: &Network<'_>) -> Option<(ObjectKey, Purpose)> {
-        let (object, of_command) =
-            (self.container.workload.object, self.of_command(network, Origin::Dependency));
-        match (&network.dependencies(object)[..], network.redis_in(object.namespace())) {
-            ([redis], _) => Some((
-                redis.clone(),
-                of_command
-                    .or_else(|| self.of_name(network))
-                    .or_else(|| self.of_dependency_file(network))?,
-            )),
-            // Only a job library points to Redis.
-            ([], [only]) => {
-                let has_library = |_: &Purpose| job_libraries::named_by(&self.name()).is_some();
-                let purpose = of_command.or_else(|| self.of_name(network).filter(has_library))?;
-                Some((only.server.id.workload.clone(), purpose))
+        let object = self.container.workload.object;
+        let from_command = self.queue_from_command(network, Origin::Dependency);
+        let dependencies = network.dependencies(object);
+
+        match (dependencies.as_slice(), network.redis_in(object.namespace())) {
+            ([redis], _) => {
+                let purpose = from_command
+                    .or_else(|| self.queue_from_name(network))
+                    .or_else(|| self.queue_from_dependencies(network))?;
+                Some((redis.clone(), purpose))
+            }
+            ([], [only_redis]) => {
+                // Without a dependency, only a job library points to Redis.
+                let names_library = job_libraries::named_by(&self.name_words()).is_some();
+                let purpose = match from_command {
+                    Some(purpose) => purpose,
+                    None if names_library => self.queue_from_name(network)?,
+                    None => return None,
+                };
+                Some((only_redis.server.id.workload.clone(), purpose))
             }
             _ => None,
         }
     }
 }
 
-/// `hints` has the result of [`Client::uses`] for each address that leads to the Redis.
+/// Infers the use of a Redis. `hints` has the result of [`Client::uses`] for each address that
+/// leads to it.
 pub(super) fn infer(hints: &[Vec<Purpose>], redis: &Redis) -> Option<Purpose> {
-    let all = || hints.iter().flatten();
-    let needed = all()
+    let needs_data = hints
+        .iter()
+        .flatten()
         .filter(|purpose| purpose.kind != Use::Cache)
         .min_by_key(|purpose| (!purpose.is_written(), purpose.kind != Use::Queue));
-    let own = of_redis(redis);
-    // One client that may need its data outweighs those that do not, unless the Redis itself looks
-    // like a cache.
-    let is_only_cache = hints.iter().all(|hints| !hints.is_empty())
-        || own.as_ref().is_some_and(|own| own.kind == Use::Cache);
-    needed.or(all().next().filter(|_| is_only_cache)).cloned().or(own)
+    if let Some(purpose) = needs_data {
+        return Some(purpose.clone());
+    }
+
+    // All hints say "cache" now. One client without a hint may still need its data. That outweighs
+    // the others, unless the Redis itself looks like a cache.
+    let own_purpose = purpose_from_redis(redis);
+    let is_only_cache = hints.iter().all(|purposes| !purposes.is_empty())
+        || own_purpose.as_ref().is_some_and(is_cache);
+    if is_only_cache && let Some(cache) = hints.iter().flatten().next() {
+        return Some(cache.clone());
+    }
+    own_purpose
 }
 
-/// The setting of a client, if every client, and the Redis itself, shows a cache. A name alone does not: many a `cache` holds jobs.
+/// Returns a client's evidence for a cache, if every client and the Redis itself agree on that use.
+/// A name alone is not enough, because many a Redis called `cache` holds jobs.
 pub(super) fn evident_cache<'h>(hints: &'h [Vec<Purpose>], redis: &Redis) -> Option<&'h Purpose> {
-    let is_cache = |purpose: &Purpose| purpose.kind == Use::Cache;
-    let clients_agree = hints.iter().all(|hints| !hints.is_empty() && hints.iter().all(is_cache));
-    let redis_agrees = of_redis(redis).as_ref().is_some_and(is_cache)
-        && !redis.server.config.is_on("appendonly", false);
-    hints.iter().flatten().next().filter(|_| clients_agree && redis_agrees)
+    let clients_agree =
+        hints.iter().all(|purposes| !purposes.is_empty() && purposes.iter().all(is_cache));
+    let redis_agrees =
+        purpose_from_redis(redis).as_ref().is_some_and(is_cache) && !is_append_only(redis);
+    if !clients_agree || !redis_agrees {
+        return None;
+    }
+    hints.iter().flatten().next()
 }
 
-/// Its settings outweigh its name, unless they would lose the jobs of a queue.
-fn of_redis(redis: &Redis) -> Option<Purpose> {
+fn is_cache(purpose: &Purpose) -> bool {
+    purpose.kind == Use::Cache
+}
+
+fn is_append_only(redis: &Redis) -> bool {
+    redis.server.config.is_on("appendonly", false)
+}
+
+/// Infers the use from the Redis alone. Its settings outweigh its name, unless the name says
+/// "queue": the settings might then lose the jobs.
+fn purpose_from_redis(redis: &Redis) -> Option<Purpose> {
     let id = &redis.server.id;
-    let by_name = |kind| Purpose::inferred(kind, Origin::Name, "its name says so", &id.place);
-    match called(&id.workload.name) {
-        Some(Use::Queue) => Some(by_name(Use::Queue)),
-        Some(Use::Cache) if redis.server.config.is_on("appendonly", false) => of_settings(redis),
-        kind => of_settings(redis).or(kind.map(by_name)),
+    let from_name = |kind| Purpose::inferred(kind, Origin::Name, "its name says so", &id.place);
+    match use_from_name(&id.workload.name) {
+        Some(Use::Queue) => Some(from_name(Use::Queue)),
+        Some(Use::Cache) if is_append_only(redis) => purpose_from_config(redis),
+        kind => purpose_from_config(redis).or(kind.map(from_name)),
     }
 }
 
-fn of_settings(redis: &Redis) -> Option<Purpose> {
-    let (config, is_lasting) = (&redis.server.config, redis.data.volume.outlives_the_pod());
-    let purpose = |kind, what: &str, name| {
-        Some(Purpose::inferred(kind, Origin::Settings, what, &config.setting(name)?.place))
-    };
-    let appends = config.is_on("appendonly", false);
-    match config.value("maxmemory-policy") {
-        _ if appends && !is_lasting => None,
-        Some(policy) if policy.starts_with("allkeys") => {
-            purpose(Use::Cache, &format!("its maxmemory-policy is {policy}"), "maxmemory-policy")
-        }
-        _ if appends => {
-            purpose(Use::Store, "it has an append-only file on a lasting volume", "appendonly")
-        }
-        _ => {
-            purpose(Use::Cache, "it saves nothing and has no lasting volume", "save").filter(|_| {
-                config.saves().is_empty()
-                    && !is_lasting
-                    && !redis.replicates
-                    && redis.unknown_settings().is_empty()
-            })
-        }
+/// Infers the use from the persistence and eviction settings of a Redis.
+fn purpose_from_config(redis: &Redis) -> Option<Purpose> {
+    let config = &redis.server.config;
+    let has_persistent_volume = redis.data.volume.outlives_the_pod();
+    if is_append_only(redis) && !has_persistent_volume {
+        return None;
     }
+
+    if let Some(policy) = config.value("maxmemory-policy")
+        && policy.starts_with("allkeys")
+    {
+        let evidence = format!("its maxmemory-policy is {policy}");
+        let place = &config.setting("maxmemory-policy")?.place;
+        return Some(Purpose::inferred(Use::Cache, Origin::Settings, &evidence, place));
+    }
+
+    if is_append_only(redis) {
+        let evidence = "it has an append-only file on a lasting volume";
+        let place = &config.setting("appendonly")?.place;
+        return Some(Purpose::inferred(Use::Store, Origin::Settings, evidence, place));
+    }
+
+    let place = &config.setting("save")?.place;
+    let may_keep_data = !config.saves().is_empty() || has_persistent_volume || redis.replicates;
+    if may_keep_data || !redis.unknown_settings().is_empty() {
+        return None;
+    }
+    let evidence = "it saves nothing and has no lasting volume";
+    Some(Purpose::inferred(Use::Cache, Origin::Settings, evidence, place))
 }

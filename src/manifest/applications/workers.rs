@@ -1,24 +1,25 @@
-//! Finds the workloads that `--run-applications` starts: those that use a Redis, and those that
-//! they need.
+//! Finds the workloads that `--run-applications` starts: the applications that use a Redis, and the
+//! workloads that those need, such as a database and its migration Job.
 
-use super::{Applications, FaultKind, Use, client::Client, destination::Network};
+use super::{Applications, Connection, FaultKind, Use, client::Client, destination::Network};
 use crate::manifest::{
-    Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::index::leads_to,
+    Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::index::leads_to,
     redis::roles::clients::settings, render::compose::Dns, resources::names_kind,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-type Keys = BTreeSet<ObjectKey>;
+type ObjectKeys = BTreeSet<ObjectKey>;
 
-/// Parts of the name of a workload that waits for work.
+/// Words in the name of a workload that waits for work.
 const WORKER_NAMES: [&str; 4] = ["worker", "consumer", "subscriber", "listener"];
 
 /// The user's permission to start applications.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RunApplications {
-    /// `NAME`, `KIND/NAME` or `NAMESPACE/NAME`. Empty for all that use Redis.
+    /// Each is `NAME`, `KIND/NAME` or `NAMESPACE/NAME`. An empty list stands for all applications
+    /// that use Redis.
     pub(crate) names: Vec<String>,
-    /// Pods can reach the network, so nothing else may start.
+    /// Whether only the named applications may start, because pods can reach the network.
     pub(crate) only_named: bool,
 }
 
@@ -29,31 +30,34 @@ impl RunApplications {
 }
 
 impl Object {
-    /// Whether `NAME`, `KIND/NAME` or `NAMESPACE/NAME` means this object.
-    pub(crate) fn is_called(&self, name: &str) -> bool {
-        let mut parts = name.rsplit('/');
-        parts.next().is_some_and(|name| {
-            name == self.name() || name == self.written_name() || self.is_of_volume(name)
-        }) && parts.all(|part| part == self.namespace() || names_kind(part, self.kind()))
+    /// Whether `NAME`, `KIND/NAME` or `NAMESPACE/NAME` refers to this object.
+    pub(crate) fn is_called(&self, reference: &str) -> bool {
+        let mut parts = reference.rsplit('/');
+        let Some(name) = parts.next() else { return false };
+
+        let has_name =
+            name == self.name() || name == self.written_name() || self.is_of_volume(name);
+        has_name && parts.all(|part| part == self.namespace() || names_kind(part, self.kind()))
     }
 }
 
-/// A workload that may listen to Redis.
+/// An application that may listen to Redis.
 #[derive(Debug)]
 pub(crate) struct Worker {
     pub(crate) key: ObjectKey,
-    /// The Redis workloads that it uses; empty if the manifests do not say which.
-    redis: Keys,
-    /// The workloads that start with it.
-    pub(crate) needs: Keys,
-    /// Those that it needs and that may not start.
-    pub(crate) forbidden: Keys,
+    /// The Redis workloads that it uses. Empty if the manifests do not say which.
+    redis: ObjectKeys,
+    /// The workloads that start with it, including itself.
+    pub(crate) needs: ObjectKeys,
+    /// The workloads that it needs and that the user has not allowed to start.
+    pub(crate) forbidden: ObjectKeys,
 }
 
+/// The applications that a run starts.
 #[derive(Debug, Default)]
 pub(crate) struct Workers {
     all: Vec<Worker>,
-    /// What they and Redis need.
+    /// The objects that the workers and Redis need.
     pub(crate) set: ManifestSet,
 }
 
@@ -61,37 +65,15 @@ impl Workers {
     pub(crate) fn find(set: &ManifestSet, request: &RunApplications) -> Self {
         let index = Index::of(set);
         let roles = Roles::of_index(&index);
-        let links = links(&index, &roles);
-        let named: Keys =
-            set.objects.iter().filter(|object| request.includes(object)).map(Object::key).collect();
-        let needed_by_named: BTreeSet<&ObjectKey> =
-            named.iter().filter_map(|key| links.get(key)).flat_map(|its| &its.backends).collect();
-        let is_worker = |key: &ObjectKey, its: &Links| {
-            let is_chosen = if request.names.is_empty() {
-                !request.only_named && !its.redis.is_empty()
-            } else {
-                named.contains(key)
-            };
-            is_chosen && !its.is_job && (!its.redis.is_empty() || !needed_by_named.contains(key))
-        };
-        let worker = |(key, its): (&ObjectKey, &Links)| {
-            let may_start = |key: &ObjectKey| {
-                !request.only_named || named.contains(key) || !links.contains_key(key)
-            };
-            let (mut needs, forbidden): (Keys, Keys) =
-                needs_of(key, &links).into_iter().partition(may_start);
-            needs.extend(named.iter().filter(|key| key.kind == "Job").cloned());
-            Worker { key: key.clone(), redis: its.redis.clone(), needs, forbidden }
-        };
-        let all: Vec<Worker> =
-            links.iter().filter(|(key, its)| is_worker(key, its)).map(worker).collect();
-        let objects = index
-            .relevant_with(&roles, all.iter().flat_map(|worker| &worker.needs))
-            .cloned()
-            .collect();
+        let links = links_by_application(&index, &roles);
+        let all = choose_workers(set, request, &links);
+
+        let started = all.iter().flat_map(|worker| &worker.needs);
+        let objects = index.relevant_with(&roles, started).cloned().collect();
         Self { all, set: ManifestSet { objects, remarks: set.remarks.clone() } }
     }
 
+    /// Returns the workers that use this Redis, or that may use any.
     pub(crate) fn of<'w>(&'w self, redis: &'w ObjectKey) -> impl Iterator<Item = &'w Worker> {
         self.all
             .iter()
@@ -102,143 +84,239 @@ impl Workers {
         self.all.is_empty()
     }
 
-    /// Whether a workload of this name starts.
+    /// Whether a workload with this name is started.
     pub(crate) fn starts(&self, name: &str) -> bool {
-        self.set.objects.iter().any(|object| {
-            object.is_called(name)
-                && self.all.iter().any(|worker| worker.needs.contains(&object.key()))
-        })
+        self.set
+            .objects
+            .iter()
+            .filter(|object| object.is_called(name))
+            .map(Object::key)
+            .any(|key| self.all.iter().any(|worker| worker.needs.contains(&key)))
     }
 
-    /// Differs if a worker does, or anything that it needs.
+    /// Returns a text that changes whenever a worker, or anything that it needs, changes.
     pub(crate) fn fingerprint(&self) -> String {
-        let objects: BTreeSet<_> = self
+        let hashes: BTreeSet<_> = self
             .set
             .objects
             .iter()
             .map(|object| format!("{}{:?}", object.hash(), object.restart()))
             .collect();
-        objects.into_iter().collect()
+        hashes.into_iter().collect()
     }
 }
 
-/// The names of the applications that seem to take work from a Redis: by their name, or because
-/// that Redis is a queue.
+/// Picks the applications that the request asks for, each with the workloads that it needs.
+fn choose_workers(
+    set: &ManifestSet,
+    request: &RunApplications,
+    links: &BTreeMap<ObjectKey, ApplicationLinks>,
+) -> Vec<Worker> {
+    let named: ObjectKeys =
+        set.objects.iter().filter(|object| request.includes(object)).map(Object::key).collect();
+    let backends_of_named: BTreeSet<&ObjectKey> = named
+        .iter()
+        .filter_map(|key| links.get(key))
+        .flat_map(|application| &application.backends)
+        .collect();
+
+    // A workload without an entry in `links` is no application, and needs no permission.
+    let may_start =
+        |key: &ObjectKey| !request.only_named || named.contains(key) || !links.contains_key(key);
+
+    let mut workers = Vec::new();
+    for (key, application) in links {
+        let uses_redis = !application.redis.is_empty();
+        let is_requested = if request.names.is_empty() {
+            !request.only_named && uses_redis
+        } else {
+            named.contains(key)
+        };
+        let is_only_backend = !uses_redis && backends_of_named.contains(key);
+        if !is_requested || application.is_job || is_only_backend {
+            continue;
+        }
+
+        let (mut needs, forbidden): (ObjectKeys, ObjectKeys) =
+            needed_workloads(key, links).into_iter().partition(may_start);
+        needs.extend(named.iter().filter(|key| key.kind == "Job").cloned());
+        workers.push(Worker {
+            key: key.clone(),
+            redis: application.redis.clone(),
+            needs,
+            forbidden,
+        });
+    }
+    workers
+}
+
+/// Returns the names of the applications that seem to take work from a Redis. These are the ones
+/// that are named like a worker. If there are none, they are the ones whose Redis is a queue.
 pub(crate) fn likely_workers(set: &ManifestSet) -> Vec<String> {
-    let (roles, applications) = (Roles::of(set), Applications::of_set(set));
-    let queues = roles
+    let roles = Roles::of(set);
+    let applications = Applications::of_set(set);
+    let queues: ObjectKeys = roles
         .redis
         .iter()
-        .filter(|redis| applications.usage(redis, None, false).kind() == Some(Use::Queue));
-    let queues: Keys = queues.map(|redis| redis.server.id.workload.clone()).collect();
+        .filter(|redis| applications.usage(redis, None, false).kind() == Some(Use::Queue))
+        .map(|redis| redis.server.id.workload.clone())
+        .collect();
 
-    let all = Workers::find(set, &RunApplications::default()).all;
-    let has_the_name =
-        |worker: &Worker| WORKER_NAMES.iter().any(|word| worker.key.name.contains(word));
-    let has_named_ones = all.iter().any(has_the_name);
-    let is_likely = |worker: &&Worker| {
-        if has_named_ones { has_the_name(worker) } else { !worker.redis.is_disjoint(&queues) }
-    };
-    all.iter()
-        .filter(is_likely)
+    let mut workers = Workers::find(set, &RunApplications::default()).all;
+    if workers.iter().any(has_worker_name) {
+        workers.retain(has_worker_name);
+    } else {
+        workers.retain(|worker| !worker.redis.is_disjoint(&queues));
+    }
+
+    workers
+        .iter()
         .filter_map(|worker| set.get(&worker.key))
         .map(|object| object.written_name().to_owned())
         .collect()
 }
 
-/// What the settings of one application lead to.
-struct Links {
-    redis: Keys,
-    backends: Keys,
+fn has_worker_name(worker: &Worker) -> bool {
+    WORKER_NAMES.iter().any(|word| worker.key.name.contains(word))
+}
+
+/// The workloads that the settings of one application lead to.
+struct ApplicationLinks {
+    /// The Redis workloads that it uses.
+    redis: ObjectKeys,
+    /// All other workloads that it connects to or depends on.
+    backends: ObjectKeys,
     is_job: bool,
 }
 
-/// Those of each workload that is no part of a Redis deployment.
-fn links(set: &Index<'_>, roles: &Roles) -> BTreeMap<ObjectKey, Links> {
-    let (proxies, dns) = (roles.proxies(set), Dns::of(set.all));
+/// Returns the links of each workload that is not part of a Redis deployment, except for CronJobs.
+fn links_by_application(set: &Index<'_>, roles: &Roles) -> BTreeMap<ObjectKey, ApplicationLinks> {
+    let proxies = roles.proxies(set);
+    let dns = Dns::of(set.all);
     let network = Network::of(set, roles, &proxies);
-    let parts =
-        roles.servers().map(|server| &server.id).chain(proxies.iter().map(|proxy| &proxy.id));
-    let parts: BTreeSet<&ObjectKey> = parts.map(|id| &id.workload).collect();
+
+    let mut redis_parts: BTreeSet<&ObjectKey> =
+        roles.servers().map(|server| &server.id.workload).collect();
+    redis_parts.extend(proxies.iter().map(|proxy| &proxy.id.workload));
     let exporters: BTreeSet<_> = roles
         .exporters
         .iter()
         .map(|exporter| (&exporter.id.workload, &exporter.id.pointer))
         .collect();
-    let of = |workload: Workload<'_>| {
-        let (key, mut found) = (workload.object.key(), Applications::default());
-        let own: Vec<_> = workload
+
+    let mut links = BTreeMap::new();
+    for workload in set.all.workloads() {
+        let key = workload.object.key();
+        let containers: Vec<_> = workload
             .containers()
-            .filter(|own| !own.init && !exporters.contains(&(&key, &own.pointer)))
+            .filter(|container| !container.init && !exporters.contains(&(&key, &container.pointer)))
             .collect();
-        if parts.contains(&key) || own.is_empty() || key.kind == "CronJob" {
-            return None;
+        if redis_parts.contains(&key) || containers.is_empty() || key.kind == "CronJob" {
+            continue;
         }
-        let mut connections: Vec<_> =
-            own.iter().flat_map(|own| found.read(&network, &Client::of(set, own))).collect();
-        connections.retain(|connection| !connection.has_fault(FaultKind::SwitchedOff));
+
         let backends = backends(set, &dns, &workload);
-        let internal = || connections.iter().filter(|connection| !connection.is_external);
-        let mut redis: Keys = internal()
-            .flat_map(|connection| connection.redis.clone())
-            .chain(found.hints.into_keys())
-            .collect();
-        let may_use_one = internal().next().is_some()
-            || connections.is_empty() && backends.iter().any(|key| parts.contains(key));
-        if redis.is_empty() && may_use_one {
-            redis.extend(
-                network
-                    .redis_in(&key.namespace)
-                    .iter()
-                    .map(|redis| redis.server.id.workload.clone()),
-            );
-        }
-        Some((key, Links { redis, backends, is_job: workload.object.kind() == "Job" }))
-    };
-    set.all.workloads().filter_map(of).collect()
+        let has_redis_backend = backends.iter().any(|backend| redis_parts.contains(backend));
+        let redis = used_redis(&network, &containers, &key.namespace, has_redis_backend);
+        let is_job = workload.object.kind() == "Job";
+        links.insert(key, ApplicationLinks { redis, backends, is_job });
+    }
+    links
 }
 
-/// The other workloads whose Services its settings name, and those that a Compose service depends
-/// on.
-fn backends<'s>(set: &Index<'s>, dns: &Dns<'s>, workload: &Workload<'_>) -> Keys {
+/// Returns the Redis workloads that an application's containers use. If they seem to use a Redis
+/// and nothing shows which, returns every Redis of the application's namespace.
+fn used_redis(
+    network: &Network<'_>,
+    containers: &[Container<'_>],
+    namespace: &str,
+    has_redis_backend: bool,
+) -> ObjectKeys {
+    let mut applications = Applications::default();
+    let mut connections: Vec<Connection> = Vec::new();
+    for container in containers {
+        connections.extend(applications.read(network, &Client::of(network.set, container)));
+    }
+    connections.retain(|connection| !connection.has_fault(FaultKind::SwitchedOff));
+
+    let internal: Vec<_> =
+        connections.iter().filter(|connection| !connection.is_external).collect();
+    let mut redis: ObjectKeys =
+        internal.iter().flat_map(|connection| connection.redis.clone()).collect();
+    redis.extend(applications.hints.into_keys());
+
+    let may_use_redis = !internal.is_empty() || (connections.is_empty() && has_redis_backend);
+    if redis.is_empty() && may_use_redis {
+        let in_namespace = network.redis_in(namespace).iter();
+        redis.extend(in_namespace.map(|redis| redis.server.id.workload.clone()));
+    }
+    redis
+}
+
+/// Returns the other workloads that a workload connects to: those behind the Services that its
+/// settings and commands name, and those that a Compose service depends on.
+fn backends<'s>(set: &Index<'s>, dns: &Dns<'s>, workload: &Workload<'_>) -> ObjectKeys {
     let mut texts = Vec::new();
     for container in workload.containers() {
         texts.extend(settings::of(set, &container).into_iter().filter_map(|setting| setting.value));
         texts.extend(["command", "args"].map(|field| container.json[field].to_string()));
     }
-    let hosts = texts.iter().flat_map(|text| {
-        text.split(|letter: char| !letter.is_alphanumeric() && !"-.".contains(letter))
-    });
-    let named = hosts.filter_map(|host| {
-        // `SERVICE`, `SERVICE.NAMESPACE` or `POD.SERVICE`.
-        let (labels, own) = (Vec::from_iter(host.split('.').take(3)), workload.object.namespace());
-        let qualified = labels.windows(2).find_map(|pair| set.named("Service", pair[1], pair[0]));
-        qualified.or_else(|| set.named("Service", own, labels.last()?))
-    });
-    let behind = |service: &'s Object| {
-        set.candidates(service).iter().filter(move |other| leads_to(service, other))
-    };
-    let keys = named
-        .chain(dns.dependencies(workload.object))
-        .flat_map(behind)
-        .map(|other| other.object.key());
-    keys.filter(|key| *key != workload.object.key()).collect()
+
+    let namespace = workload.object.namespace();
+    let hosts = texts.iter().flat_map(|text| text.split(is_host_separator));
+    let named_services = hosts.filter_map(|host| service_of_host(set, host, namespace));
+
+    let mut keys = ObjectKeys::new();
+    for service in named_services.chain(dns.dependencies(workload.object)) {
+        let selected = set.candidates(service).iter().filter(|other| leads_to(service, other));
+        keys.extend(selected.map(|other| other.object.key()));
+    }
+    keys.remove(&workload.object.key());
+    keys
 }
 
-/// The worker, its backends and theirs, and the Jobs that prepare one, such as a migration.
-fn needs_of(worker: &ObjectKey, links: &BTreeMap<ObjectKey, Links>) -> Keys {
-    let (mut needs, mut open) = (Keys::new(), vec![worker]);
-    while let Some(key) = open.pop() {
-        if needs.insert(key.clone()) {
-            open.extend(links.get(key).into_iter().flat_map(|its| &its.backends));
+fn is_host_separator(letter: char) -> bool {
+    !letter.is_alphanumeric() && !"-.".contains(letter)
+}
+
+/// Finds the Service of a host that is `SERVICE`, `SERVICE.NAMESPACE` or `POD.SERVICE`.
+fn service_of_host<'s>(set: &Index<'s>, host: &str, own_namespace: &str) -> Option<&'s Object> {
+    let labels: Vec<&str> = host.split('.').take(3).collect();
+    for pair in labels.windows(2) {
+        if let [name, namespace] = *pair
+            && let Some(service) = set.named("Service", namespace, name)
+        {
+            return Some(service);
         }
     }
-    let prepares = |its: &Links| {
-        its.is_job && its.backends.iter().any(|key| needs.contains(key) && links.contains_key(key))
-    };
-    let jobs: Keys =
-        links.iter().filter(|(_, its)| prepares(its)).map(|(key, _)| key.clone()).collect();
-    &needs | &jobs
+    set.named("Service", own_namespace, labels.last()?)
+}
+
+/// Returns the worker, its direct and indirect backends, and the Jobs that prepare one of these,
+/// such as a migration.
+fn needed_workloads(
+    worker: &ObjectKey,
+    links: &BTreeMap<ObjectKey, ApplicationLinks>,
+) -> ObjectKeys {
+    let mut needs = ObjectKeys::new();
+    let mut pending = vec![worker];
+    while let Some(key) = pending.pop() {
+        let is_new = needs.insert(key.clone());
+        if is_new && let Some(application) = links.get(key) {
+            pending.extend(&application.backends);
+        }
+    }
+
+    let is_needed_application = |key: &ObjectKey| needs.contains(key) && links.contains_key(key);
+    let mut jobs = ObjectKeys::new();
+    for (key, application) in links {
+        if application.is_job && application.backends.iter().any(is_needed_application) {
+            jobs.insert(key.clone());
+        }
+    }
+
+    needs.extend(jobs);
+    needs
 }
 
 #[cfg(test)]

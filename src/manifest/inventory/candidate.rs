@@ -1,4 +1,6 @@
-//! What may be a deployment: the files that are loaded together, and the arguments that name them.
+//! A candidate is a group of files that are loaded together and may turn out to deploy a Redis.
+//!
+//! Candidates are found without rendering anything. Loading one gives a [`Deployment`].
 
 use super::{Deployment, fingerprint};
 use crate::{
@@ -23,6 +25,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The format of a candidate's files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     Kustomization,
@@ -42,34 +45,37 @@ impl fmt::Display for Kind {
     }
 }
 
-/// When a candidate is loaded.
+/// The relation of a candidate to the others, which decides whether it is loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
+    /// It stands alone, and is always loaded.
     Own,
-    /// A kustomization above includes it: only if that one fails.
+    /// A kustomization above includes it. It is loaded only if that kustomization fails.
     Part,
-    /// Overlays build on it: only if one of them fails.
+    /// Overlays build on it. It is loaded only if one of them fails.
     Base,
-    /// A Flux, Argo CD or helmfile release names it: only if it is not read for that release.
+    /// A Flux, Argo CD or helmfile release names it. It is loaded only if it is not read for that
+    /// release.
     Declared,
 }
 
+/// Files that are loaded together.
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate {
     pub(crate) kind: Kind,
-    /// Compose and plain manifests can have several, in the order of `-f`.
+    /// Usually one path. Compose files and plain manifests can have several, in the order of `-f`.
     pub(crate) paths: Vec<PathBuf>,
-    /// Files outside the path with objects that its Redis needs.
+    /// Files outside the path that define objects which its Redis needs.
     pub(crate) with: Vec<PathBuf>,
     pub(super) role: Role,
-    /// What is read of the path; `None` for all of it.
+    /// The files to read. `None` stands for everything at the path.
     pub(super) plan: Option<Plan>,
-    /// There are two paths, and Docker Compose adds the second by itself.
+    /// Whether there are two paths, and Docker Compose adds the second one by default.
     pub(super) has_default_override: bool,
 }
 
 impl Candidate {
-    /// The path as one set.
+    /// Returns the candidate for everything at one path, and detects its kind.
     pub(crate) fn named(path: &Path, options: &LoadOptions) -> Self {
         let root = options.root();
         let kind = if compose::is_compose_file(path, root) {
@@ -89,19 +95,20 @@ impl Candidate {
         Self::of(kind, path)
     }
 
-    /// One path, the Compose files of one project, or plain manifests that are applied together.
+    /// Returns the candidate for one path, for the Compose files of one project, or for plain
+    /// manifests that are applied together.
     pub(crate) fn of_paths(paths: &[PathBuf], options: &LoadOptions) -> Self {
         match paths {
             [path] => Self::named(path, options),
             _ if paths.iter().any(|path| compose::is_compose_file(path, options.root())) => {
                 Self::of_compose(paths.to_vec(), options.root())
             }
-            _ => Self::of_plain(paths, options.root()),
+            _ => Self::from_plain_manifests(paths, options.root()),
         }
     }
 
-    fn of_plain(paths: &[PathBuf], root: &Root) -> Self {
-        // Loading reports a path that cannot be read.
+    fn from_plain_manifests(paths: &[PathBuf], root: &Root) -> Self {
+        // A path that cannot be read is kept, so that loading reports it.
         let files = paths
             .iter()
             .flat_map(|path| plain_files(path, root).unwrap_or_else(|| vec![path.clone()]))
@@ -133,8 +140,8 @@ impl Candidate {
         Self { paths, has_default_override, ..Self::of(Kind::Compose, Path::new("")) }
     }
 
-    /// The path that distinguishes it from others. Of Compose files that is the last one, unless
-    /// Docker Compose adds that by itself.
+    /// Returns the path that distinguishes this candidate from others. Of several Compose files,
+    /// that is the last one, unless Docker Compose adds it by default.
     pub(crate) fn path(&self) -> &Path {
         match self.paths.as_slice() {
             [first, _] if self.has_default_override => first,
@@ -147,60 +154,64 @@ impl Candidate {
         self.paths.len() == 1 || self.paths.first().is_some_and(|first| first == self.path())
     }
 
+    /// Returns the name under which reports list this candidate.
     pub(crate) fn name(&self) -> String {
-        argument(self.path())
+        path_argument(self.path())
     }
 
-    /// The arguments by which `check`, `verify` and `fix` take it alone.
+    /// Returns the arguments that make `check`, `verify` and `fix` take this candidate alone.
     pub(crate) fn arguments(&self) -> Vec<String> {
-        let with = self.with.iter().flat_map(|file| ["--with".to_owned(), argument(file)]);
-        self.paths.iter().map(|path| argument(path)).chain(with).collect()
+        let mut arguments: Vec<String> =
+            self.paths.iter().map(|path| path_argument(path)).collect();
+        for file in &self.with {
+            arguments.extend(["--with".to_owned(), path_argument(file)]);
+        }
+        arguments
     }
 
-    /// The path as others refer to it: a kustomization and a chart by their folders.
+    /// Returns the normalized path by which other files refer to this candidate. For a
+    /// kustomization or a chart, that is its folder.
     pub(super) fn folder(&self) -> PathBuf {
         let path = self.path();
-        files::normal(&if files::is_kustomization_file(path) || path.ends_with("Chart.yaml") {
-            path.with_file_name("")
+        if files::is_kustomization_file(path) || path.ends_with("Chart.yaml") {
+            files::normal(&path.with_file_name(""))
         } else {
-            path.to_owned()
-        })
+            files::normal(path)
+        }
     }
 
     pub(super) fn depth(&self) -> usize {
         self.folder().components().count()
     }
 
+    /// Returns the folder of the chart, if this candidate is one of its values files.
     pub(super) fn chart_of_values(&self, root: &Root) -> Option<PathBuf> {
-        chart_of_values(self.path(), root).filter(|_| self.kind == Kind::Chart).map(files::normal)
+        if self.kind != Kind::Chart {
+            return None;
+        }
+        chart_of_values(self.path(), root).map(files::normal)
     }
 
-    /// The folders that a kustomization builds on.
+    /// Returns the folders that a kustomization builds on. Other kinds have none.
     pub(super) fn parts(&self, root: &Root) -> Vec<PathBuf> {
-        let kustomization = Kustomization::read(&self.folder(), root)
-            .ok()
-            .flatten()
-            .filter(|_| self.kind == Kind::Kustomization);
-        kustomization.map(|kustomization| kustomization.bases()).unwrap_or_default()
-    }
-
-    /// Whether all that it would read is among these normal paths.
-    pub(super) fn is_among(&self, paths: &BTreeSet<PathBuf>) -> bool {
-        match self
-            .plan
-            .as_ref()
-            .filter(|plan| self.kind == Kind::Manifests && !plan.files.is_empty())
-        {
-            Some(plan) => plan
-                .files
-                .iter()
-                .filter(|file| !self.with.contains(file))
-                .all(|file| paths.contains(&files::normal(file))),
-            None => paths.contains(&self.folder()),
+        match Kustomization::read(&self.folder(), root) {
+            Ok(Some(kustomization)) if self.kind == Kind::Kustomization => kustomization.bases(),
+            _ => Vec::new(),
         }
     }
 
-    /// The files and folders that loading reads.
+    /// Whether everything that this candidate would read is among these normalized paths.
+    pub(super) fn is_among(&self, paths: &BTreeSet<PathBuf>) -> bool {
+        match &self.plan {
+            Some(plan) if self.kind == Kind::Manifests && !plan.files.is_empty() => {
+                let mut own_files = plan.files.iter().filter(|file| !self.with.contains(file));
+                own_files.all(|file| paths.contains(&files::normal(file)))
+            }
+            _ => paths.contains(&self.folder()),
+        }
+    }
+
+    /// Returns the files and folders that loading reads.
     pub(crate) fn sources(&self, options: &LoadOptions) -> BTreeSet<PathBuf> {
         match &self.plan {
             Some(plan) => sources_of_plan(self.path(), plan.clone(), options),
@@ -212,76 +223,60 @@ impl Candidate {
         }
     }
 
-    /// Whether its files say something about a Redis server, for one that cannot be loaded.
+    /// Whether the files mention a Redis server. This is the fallback for a candidate that cannot
+    /// be loaded.
     pub(crate) fn may_have_redis(&self, options: &LoadOptions) -> bool {
         let root = options.root();
-        let bases = Kustomization::read_all(&self.folder(), root).unwrap_or_default();
-        let is_remote_redis = |one: &Kustomization| {
-            one.remote_base().is_some() && mentions_redis(&one.object.json["resources"].to_string())
-        };
-        matches!(self.kind, Kind::Manifests | Kind::Compose)
-            || bases.iter().any(is_remote_redis)
-            || self.kind == Kind::Chart
-                && has_redis_below(
-                    &self.chart_of_values(root).unwrap_or_else(|| self.folder()),
-                    root,
-                )
-            || self.sources(options).iter().any(|source| has_redis_below(source, root))
+        let kustomizations = Kustomization::read_all(&self.folder(), root).unwrap_or_default();
+        if matches!(self.kind, Kind::Manifests | Kind::Compose)
+            || kustomizations.iter().any(has_remote_redis)
+        {
+            return true;
+        }
+
+        if self.kind == Kind::Chart {
+            let chart = self.chart_of_values(root).unwrap_or_else(|| self.folder());
+            if has_redis_below(&chart, root) {
+                return true;
+            }
+        }
+        self.sources(options).iter().any(|source| has_redis_below(source, root))
     }
 
+    /// Moves the files of this candidate out of `parsed`, so that they are not parsed again.
     pub(super) fn take_parsed(
         &self,
         parsed: &mut BTreeMap<PathBuf, ManifestSet>,
     ) -> BTreeMap<PathBuf, ManifestSet> {
-        self.plan
-            .iter()
-            .flat_map(|plan| &plan.files)
-            .filter_map(|file| parsed.remove_entry(file))
-            .collect()
+        let Some(plan) = &self.plan else { return BTreeMap::new() };
+        plan.files.iter().filter_map(|file| parsed.remove_entry(file)).collect()
     }
 
-    /// Reads its files as they are now.
+    /// Loads the candidate from its files as they are now.
     pub(crate) async fn load(&self, options: &LoadOptions) -> Deployment {
         self.clone().load_parsed(BTreeMap::new(), false, options).await
     }
 
-    /// A deployment that `is_alone` is compared with no other, and needs no fingerprint.
+    /// Loads the candidate, and takes the files in `parsed` from there. A deployment that
+    /// `is_alone` is compared with no other, so its fingerprint is left empty.
     pub(super) async fn load_parsed(
         self,
         parsed: BTreeMap<PathBuf, ManifestSet>,
         is_alone: bool,
         options: &LoadOptions,
     ) -> Deployment {
-        let (mut loaded, mut redis, mut fingerprint) =
-            (Box::pin(self.read(parsed, options)).await, Vec::new(), None);
-        let mut roles = Roles::default();
-        if let Ok((set, releases)) = &mut loaded {
-            let index = Index::of(set);
-            roles = Roles::of_index(&index);
-            releases.untested.extend(unknown_servers(&index, &roles));
-            redis = roles
-                .redis
-                .iter()
-                .filter_map(|redis| index.get(&redis.server.id.workload))
-                .map(Object::subject)
-                .collect();
-            fingerprint = roles.servers().next().map(|_| {
-                if is_alone {
-                    String::new()
-                } else {
-                    fingerprint::fingerprint(&index, &roles, &releases.untested)
-                }
-            });
-        }
-        Deployment {
+        let loaded = Box::pin(self.read(parsed, options)).await;
+        let mut deployment = Deployment {
             name: self.name(),
             candidate: self,
             loaded,
-            roles,
-            redis,
+            roles: Roles::default(),
+            redis: Vec::new(),
             same: Vec::new(),
-            fingerprint,
-        }
+            fingerprint: None,
+        };
+        find_redis(&mut deployment, is_alone);
+        deployment
     }
 
     async fn read(
@@ -289,26 +284,58 @@ impl Candidate {
         parsed: BTreeMap<PathBuf, ManifestSet>,
         options: &LoadOptions,
     ) -> Result<(ManifestSet, Releases), ManifestError> {
-        match (&self.plan, self.paths.clone()) {
-            (Some(plan), _) => {
+        match &self.plan {
+            Some(plan) => {
                 ManifestSet::load_plan(self.path(), Plan { parsed, ..plan.clone() }, options).await
             }
-            (None, paths) if paths.len() > 1 => {
+            None if self.paths.len() > 1 => {
+                let paths = self.paths.clone();
                 let trust = options.trust.clone();
-                blocking(self.path(), move || {
-                    ManifestSet::of_compose(&paths, String::new(), &trust)
-                })
-                .await
+                let load_compose = move || ManifestSet::of_compose(&paths, String::new(), &trust);
+                blocking(self.path(), load_compose).await
             }
-            (None, _) => ManifestSet::load_without_roles(self.path(), options).await,
+            None => ManifestSet::load_without_roles(self.path(), options).await,
         }
     }
 }
 
-/// A path as one would type it. One that looks like the name of a system or a flag keeps its `./`.
-fn argument(path: &Path) -> String {
+/// Fills in the roles, the Redis workloads and the fingerprint of a deployment that has loaded.
+fn find_redis(deployment: &mut Deployment, is_alone: bool) {
+    let Ok((set, releases)) = &mut deployment.loaded else { return };
+    let index = Index::of(set);
+    let roles = Roles::of_index(&index);
+    releases.untested.extend(unknown_servers(&index, &roles));
+
+    deployment.redis = roles
+        .redis
+        .iter()
+        .filter_map(|redis| index.get(&redis.server.id.workload))
+        .map(Object::subject)
+        .collect();
+
+    let has_server = roles.servers().next().is_some();
+    deployment.fingerprint = if !has_server {
+        None
+    } else if is_alone {
+        Some(String::new())
+    } else {
+        Some(fingerprint::fingerprint(&index, &roles, &releases.untested))
+    };
+    deployment.roles = roles;
+}
+
+/// Whether a kustomization has a remote base, and its resources mention Redis.
+fn has_remote_redis(kustomization: &Kustomization) -> bool {
+    kustomization.remote_base().is_some()
+        && mentions_redis(&kustomization.object.json["resources"].to_string())
+}
+
+/// Formats a path as a user would type it. A leading `./` is dropped, unless the rest would look
+/// like a flag or like the name of a system.
+fn path_argument(path: &Path) -> String {
     let text = path.display().to_string();
-    let is_plain =
-        |rest: &&str| !rest.is_empty() && !rest.starts_with('-') && (rest.contains(['/', '.']));
-    text.strip_prefix("./").filter(is_plain).unwrap_or(&text).to_owned()
+    match text.strip_prefix("./") {
+        Some(rest) if !rest.starts_with('-') && rest.contains(['/', '.']) => rest.to_owned(),
+        _ => text,
+    }
 }

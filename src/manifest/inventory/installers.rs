@@ -1,5 +1,5 @@
 //! Finds the commands in scripts, CI jobs and instructions that install a Redis for which the
-//! repository has no manifests.
+//! repository has no manifests. Such a command explains a host name that no manifest defines.
 
 use super::is_foreign;
 use crate::{
@@ -10,7 +10,11 @@ use crate::{
         redis::roles::{Command, commands_of},
     },
 };
-use std::path::{Path, PathBuf};
+use std::{
+    ffi::OsStr,
+    fs::Metadata,
+    path::{Path, PathBuf},
+};
 
 /// The extensions of files with commands. A Makefile has none.
 const EXTENSIONS: [&str; 8] = ["", "bash", "md", "mk", "ps1", "sh", "yaml", "yml"];
@@ -28,81 +32,96 @@ const SWITCHES: [&str; 11] = [
     "--reuse-values",
     "--wait",
 ];
-/// A larger file is no script.
+/// A larger file is assumed not to be a script.
 const MAX_BYTES: u64 = 256 * 1024;
 
-/// A call of `helm` or `kubectl` that makes a Redis.
+/// A call of `helm` or `kubectl` that installs a Redis.
 pub(crate) struct Installer {
     pub(crate) place: Place,
-    /// Of the release or the Service.
+    /// The name of the release or of the Service.
     name: String,
 }
 
 impl Installer {
-    /// Whether it may make a Service of this name. A chart puts the name of the release first.
+    /// Whether the command may create a Service with this name. A chart begins the names of its
+    /// Services with that of the release. Of a name with a variable, only the start is compared.
     pub(crate) fn may_serve(&self, host: &str) -> bool {
         match self.name.split_once(['$', '{']) {
-            Some((known, _)) => host.starts_with(known),
+            Some((prefix, _)) => host.starts_with(prefix),
             None => host == self.name || host.starts_with(&format!("{}-", self.name)),
         }
     }
 }
 
-/// What cannot be read shows no installer.
+/// Finds the installers in all files below these folders, sorted by location. Files and folders
+/// that cannot be read are skipped.
 pub(crate) fn below(paths: &[PathBuf]) -> Vec<Installer> {
-    let mut found = Vec::new();
+    let mut installers = Vec::new();
     let mut folders = paths.to_vec();
     while let Some(folder) = folders.pop() {
-        for entry in folder.read_dir().into_iter().flatten().flatten() {
+        let Ok(entries) = folder.read_dir() else { continue };
+        for entry in entries.flatten() {
             let Ok(metadata) = entry.metadata() else { continue };
             let path = entry.path();
-            let has_commands =
-                EXTENSIONS.iter().any(|known| path.extension().unwrap_or_default() == *known)
-                    && metadata.len() <= MAX_BYTES;
-            if metadata.is_dir()
-                && entry.file_name() != ".git"
-                && !is_foreign(Path::new(&entry.file_name()))
-            {
+
+            if metadata.is_dir() && is_searched_folder(&entry.file_name()) {
                 folders.push(path);
-            } else if metadata.is_file()
-                && has_commands
+            } else if may_have_commands(&path, &metadata)
                 && let Ok(text) = files::read_text(&path, Root::CURRENT)
             {
-                found.extend(in_text(&text, &files::normal(&path)));
+                installers.extend(in_text(&text, &files::normal(&path)));
             }
         }
     }
-    found.sort_by(|one, other| one.place.cmp(&other.place));
-    found
+
+    installers.sort_by(|left, right| left.place.cmp(&right.place));
+    installers
 }
 
+fn is_searched_folder(name: &OsStr) -> bool {
+    name != ".git" && !is_foreign(Path::new(name))
+}
+
+fn may_have_commands(path: &Path, metadata: &Metadata) -> bool {
+    let extension = path.extension().unwrap_or_default();
+    metadata.is_file()
+        && metadata.len() <= MAX_BYTES
+        && EXTENSIONS.iter().any(|known| extension == *known)
+}
+
+/// Finds the installers in the text of one file.
 fn in_text(text: &str, file: &Path) -> Vec<Installer> {
-    let mut found = Vec::new();
+    let mut installers = Vec::new();
     let mut lines = text.lines().zip(1..);
-    while let Some((first, line)) = lines.next() {
-        let mut command = first.to_owned();
+    while let Some((first_line, line_number)) = lines.next() {
+        let mut command = first_line.to_owned();
         while command.ends_with('\\') {
             command.pop();
-            command.extend(lines.next().map(|(next, _)| next));
+            if let Some((next_line, _)) = lines.next() {
+                command.push_str(next_line);
+            }
         }
-        found.extend(
-            installed_by_line(&command)
-                .map(|name| Installer { place: Place { line, ..Place::of_file(file) }, name }),
-        );
+
+        if let Some(name) = installed_by_line(&command) {
+            let place = Place { line: line_number, ..Place::of_file(file) };
+            installers.push(Installer { place, name });
+        }
     }
-    found
+    installers
 }
 
-/// A CI job, a Makefile and a manual each put something before a command.
+/// Returns the name under which a line of a file installs a Redis.
 fn installed_by_line(line: &str) -> Option<String> {
     if !mentions_redis(line) || !["helm", "kubectl"].iter().any(|tool| line.contains(tool)) {
         return None;
     }
+
+    // A CI job, a Makefile and a manual each put a prefix before a command.
     let script = line.trim_start_matches([' ', '\t', '-', '@', '$']).trim_start_matches("run:");
     commands_of(&["sh", "-c", script].map(serde_json::Value::from)).iter().find_map(installed_by)
 }
 
-/// The name under which a command installs a Redis.
+/// Returns the name under which a command installs a Redis.
 fn installed_by(command: &Command) -> Option<String> {
     let mut operands = vec![command.program()];
     let mut words = command.arguments().iter().map(String::as_str);
@@ -110,9 +129,11 @@ fn installed_by(command: &Command) -> Option<String> {
         if !word.starts_with('-') {
             operands.push(word);
         } else if !word.contains('=') && !SWITCHES.contains(&word) {
+            // Skip the value of the option.
             words.next();
         }
     }
+
     match operands[..] {
         ["helm", "install" | "upgrade", release, chart, ..]
             if mentions_redis(chart) && !chart.contains("exporter") =>

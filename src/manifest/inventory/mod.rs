@@ -1,5 +1,8 @@
 //! Finds the deployments with a Redis below a path. `list`, `check`, `verify`, `fix` and `gate` all
 //! start here.
+//!
+//! A scan groups the files into candidates without rendering them. The candidates are then loaded,
+//! and those without a Redis, or with the same Redis as another, are set aside.
 
 mod candidate;
 mod fingerprint;
@@ -33,43 +36,47 @@ use std::{
 pub(crate) use survey::Survey;
 pub(crate) use walk::{is_foreign, markdown_files};
 
-/// Candidates that are rendered at the same time.
-const AT_ONCE: usize = 4;
+/// The number of candidates that are rendered at the same time.
+const CONCURRENT_LOADS: usize = 4;
 
 /// Manifests that are applied together and have a Redis, or may have one.
 #[derive(Debug)]
 pub(crate) struct Deployment {
-    /// The path that the user gave, if this is all that it holds; otherwise the candidate's name.
+    /// The path that the user gave, if it holds only this deployment. Otherwise the candidate's
+    /// name.
     pub(crate) name: String,
     pub(crate) candidate: Candidate,
-    /// `Releases::untested` has everything in it that cannot run.
+    /// The result of loading. `Releases::untested` lists everything in it that cannot run.
     pub(crate) loaded: Result<(ManifestSet, Releases), ManifestError>,
-    /// Those of the loaded set.
+    /// The roles in the loaded set.
     pub(crate) roles: Roles,
-    /// `Deployment shop/redis`, or `service redis` for Compose.
+    /// The Redis workloads as reports name them: `Deployment shop/redis`, or `service redis` for
+    /// Compose.
     pub(crate) redis: Vec<String>,
     /// Other overlays that give the same Redis.
     pub(crate) same: Vec<Candidate>,
-    /// Equal for those.
+    /// Equal for overlays that give the same Redis. `None` if no Redis or Sentinel was loaded.
     fingerprint: Option<String>,
 }
 
-/// What some paths hold.
+/// The deployments that were found at the user's paths, and notes on everything else.
 #[derive(Debug, Default)]
 pub(crate) struct Inventory {
     pub(crate) deployments: Vec<Deployment>,
-    /// What was passed over, and why.
+    /// Messages that say which files were skipped, and why.
     pub(crate) remarks: Vec<String>,
-    /// For each path without a Redis, what was looked at.
+    /// For each path without a Redis, a message that says what was searched.
     pub(crate) without_redis: Vec<String>,
     /// The sets that were read and have no Redis. Plain files are among them only if the path has
     /// no deployment for Kubernetes.
     pub(crate) others: Vec<ManifestSet>,
-    /// Those that the user gave.
+    /// The paths that the user gave.
     pub(crate) paths: Vec<PathBuf>,
 }
 
 impl Inventory {
+    /// Finds and loads the deployments, without repairing any that fail to build.
+    ///
     /// # Errors
     /// A path does not exist, or one of its folders cannot be read.
     pub(crate) async fn of(
@@ -79,6 +86,7 @@ impl Inventory {
         Self::load(paths, OnBuildError::Stop, options).await
     }
 
+    /// Finds and loads the deployments. Paths that need each other become one deployment.
     pub(crate) async fn load(
         paths: &[PathBuf],
         on_error: OnBuildError,
@@ -87,7 +95,7 @@ impl Inventory {
         Self::of_groups(&named::groups(paths, options), on_error, options).await
     }
 
-    /// The paths of each group are applied together.
+    /// Finds and loads the deployments, given groups of paths that are applied together.
     pub(crate) async fn of_groups(
         groups: &[Vec<PathBuf>],
         on_error: OnBuildError,
@@ -98,12 +106,14 @@ impl Inventory {
             ..Self::default()
         };
         for group in groups.iter().filter(|group| !group.is_empty()) {
-            inventory.add(group, Scan::of_given(group, options)?, on_error, options).await?;
+            let scan = Scan::of_given(group, options)?;
+            inventory.add_group(group, scan, on_error, options).await?;
         }
         Ok(inventory)
     }
 
-    async fn add(
+    /// Loads the candidates that `scan` found at the `given` paths, and adds the results.
+    async fn add_group(
         &mut self,
         given: &[PathBuf],
         mut scan: Scan,
@@ -111,111 +121,173 @@ impl Inventory {
         options: &LoadOptions,
     ) -> Result<(), ManifestError> {
         let root = options.root();
+        let takes_declared = !options.charts.selects_releases();
+        let loaded = load_all(&mut scan, on_error, takes_declared, options).await;
+        let mut deployments = without_redundant_failures(loaded, root);
+
+        skip_unrelated_failures(&mut deployments, &mut scan, options);
+        if let Some(index) = deployments.iter().position(Deployment::has_missing_path) {
+            return deployments.remove(index).loaded.map(drop);
+        }
+
+        let left_out = describe_left_out(&deployments);
+        let turned_off = describe_turned_off_charts(&deployments, options);
+        self.move_sets_without_redis(&mut deployments, &mut scan, options);
+        let bare_charts = charts_without_values(&deployments, options);
+        scan.remarks.extend(unused_values::remark(&bare_charts, &scan.values, root));
+
+        if !scan.is_named {
+            mark_failures_untested(&mut deployments);
+        }
+        let mut deployments = same::without_copies(deployments);
+
         let name = given.last().map(|path| path.display().to_string()).unwrap_or_default();
-        let (mut found, is_named) = (
-            settled(
-                load_all(&mut scan, on_error, !options.charts.selects_releases(), options).await,
-                root,
-            ),
-            scan.is_named,
-        );
-        let is_unrelated = |deployment: &mut Deployment| match &deployment.loaded {
-            // What was not followed may have a Redis.
-            Err(ManifestError::Reference { .. }) => false,
-            Err(error) if !is_named => {
-                matches!(error, ManifestError::Empty { .. })
-                    || !deployment.candidate.may_have_redis(options)
-            }
-            _ => false,
-        };
-        let unrelated =
-            found.extract_if(.., is_unrelated).filter_map(|deployment| deployment.loaded.err());
-        scan.skipped.extend(
-            unrelated
-                .filter(|error| !matches!(error, ManifestError::Empty { .. }))
-                .map(|error| error.to_string()),
-        );
-        if let Some(missing) = found
-            .extract_if(.., |one| matches!(one.loaded, Err(ManifestError::Missing { .. })))
-            .next()
-        {
-            return missing.loaded.map(drop);
-        }
-        let left_out = found
-            .iter()
-            .filter_map(|one| one.loaded.as_ref().ok())
-            .flat_map(|(_, releases)| &releases.left_out);
-        let left_out: Vec<String> =
-            left_out.map(|one| format!("{}: {}: {}", one.place, one.subject, one.reason)).collect();
-        let with_redis = found.iter().filter(|one| one.concerns_redis());
-        let tested: BTreeSet<PathBuf> =
-            with_redis.filter_map(|one| one.candidate.chart_of_values(root)).collect();
-        let charts =
-            found.iter().filter(|one| !one.concerns_redis() && one.candidate.kind == Kind::Chart);
-        let turned_off = charts.filter(|one| {
-            !tested.contains(&one.candidate.folder()) && one.candidate.may_have_redis(options)
-        });
-        let turned_off: Vec<String> = turned_off
-            .map(|one| {
-                format!(
-                    "{} mentions a Redis and renders none; if values turn it on, add --values FILE",
-                    one.name
-                )
-            })
-            .collect();
-        // The files of `--with` may have the Redis.
-        let others = found.extract_if(.., |one| {
-            !one.concerns_redis() && (!is_named || options.charts.with.is_empty())
-        });
-        self.others.extend(others.filter_map(|one| Some(one.loaded.ok()?.0)));
-        if found.iter().all(|one| one.candidate.kind == Kind::Compose) {
-            let objects = std::mem::take(&mut scan.parsed)
-                .into_values()
-                .flat_map(|set| set.objects)
-                .collect();
-            let mut set = ManifestSet { objects, remarks: Vec::new() };
-            set.settle();
-            self.others.push(set);
-        }
-        let charts = found
-            .iter()
-            .filter(|one| one.candidate.kind == Kind::Chart && options.charts.values.is_empty());
-        let charts: Vec<PathBuf> =
-            charts.filter_map(|one| one.candidate.bare_chart(options)).collect();
-        scan.remarks.extend(unused_values::remark(&charts, &scan.values, root));
-        let is_sole = found.len() == 1;
-        for deployment in found.iter_mut().filter(|_| !is_named) {
-            deployment.call_untested_if(|error| !is_sole || is_of_this_machine(error));
-        }
-        let mut found = same::without_copies(found);
-        match found.as_mut_slice() {
+        match deployments.as_mut_slice() {
             [] => {
                 scan.skipped.extend(left_out);
-                self.without_redis.push(
-                    [scan.without_redis(&name)]
-                        .iter()
-                        .chain(turned_off.first())
-                        .cloned()
-                        .collect::<Vec<_>>()
-                        .join("; "),
-                );
+                let mut sentences = vec![scan.without_redis(&name)];
+                sentences.extend(turned_off.first().cloned());
+                self.without_redis.push(sentences.join("; "));
             }
             [sole] if sole.same.is_empty() => sole.name = name,
             _ => {}
         }
-        self.deployments.append(&mut found);
+
+        self.deployments.append(&mut deployments);
         self.remarks.append(&mut scan.remarks);
-        self.remarks.extend(
-            scan.skipped
-                .iter()
-                .map(|reason| format!("skipped, because it has nothing to do with Redis: {reason}"))
-                .chain(turned_off),
-        );
+        for reason in &scan.skipped {
+            self.remarks
+                .push(format!("skipped, because it has nothing to do with Redis: {reason}"));
+        }
+        self.remarks.extend(turned_off);
         Ok(())
+    }
+
+    /// Moves the sets without a Redis from `deployments` and from `scan` to [`Self::others`].
+    fn move_sets_without_redis(
+        &mut self,
+        deployments: &mut Vec<Deployment>,
+        scan: &mut Scan,
+        options: &LoadOptions,
+    ) {
+        // The files of `--with` may have the Redis of a candidate that the user named.
+        let may_get_redis = scan.is_named && !options.charts.with.is_empty();
+        if !may_get_redis {
+            for deployment in deployments.extract_if(.., |deployment| !deployment.concerns_redis())
+            {
+                if let Ok((set, _)) = deployment.loaded {
+                    self.others.push(set);
+                }
+            }
+        }
+
+        if deployments.iter().all(|deployment| deployment.candidate.kind == Kind::Compose) {
+            let plain_sets = std::mem::take(&mut scan.parsed).into_values();
+            let objects = plain_sets.flat_map(|set| set.objects).collect();
+            let mut set = ManifestSet { objects, remarks: Vec::new() };
+            set.settle();
+            self.others.push(set);
+        }
     }
 }
 
-/// Whether the manifests may be right, and only cannot be rendered here.
+/// Removes the deployments that failed to load and have nothing to do with Redis. Their errors go
+/// to `scan.skipped`.
+fn skip_unrelated_failures(
+    deployments: &mut Vec<Deployment>,
+    scan: &mut Scan,
+    options: &LoadOptions,
+) {
+    if scan.is_named {
+        return;
+    }
+
+    let unrelated =
+        deployments.extract_if(.., |deployment| deployment.is_unrelated_failure(options));
+    for deployment in unrelated {
+        match deployment.loaded {
+            Ok(_) | Err(ManifestError::Empty { .. }) => {}
+            Err(error) => scan.skipped.push(error.to_string()),
+        }
+    }
+}
+
+/// Returns one message for each release that was left out of a deployment.
+fn describe_left_out(deployments: &[Deployment]) -> Vec<String> {
+    deployments
+        .iter()
+        .filter_map(Deployment::releases)
+        .flat_map(|releases| &releases.left_out)
+        .map(|release| format!("{}: {}: {}", release.place, release.subject, release.reason))
+        .collect()
+}
+
+/// Returns one message for each chart that mentions a Redis and renders none, unless one of its
+/// values files turns the Redis on.
+fn describe_turned_off_charts(deployments: &[Deployment], options: &LoadOptions) -> Vec<String> {
+    let turned_on: BTreeSet<PathBuf> = deployments
+        .iter()
+        .filter(|deployment| deployment.concerns_redis())
+        .filter_map(|deployment| deployment.candidate.chart_of_values(options.root()))
+        .collect();
+
+    let mut messages = Vec::new();
+    for deployment in deployments {
+        let candidate = &deployment.candidate;
+        if deployment.concerns_redis() || candidate.kind != Kind::Chart {
+            continue;
+        }
+
+        if !turned_on.contains(&candidate.folder()) && candidate.may_have_redis(options) {
+            messages.push(format!(
+                "{} mentions a Redis and renders none; if values turn it on, add --values FILE",
+                deployment.name
+            ));
+        }
+    }
+    messages
+}
+
+/// Returns the charts that were rendered with their default values only.
+fn charts_without_values(deployments: &[Deployment], options: &LoadOptions) -> Vec<PathBuf> {
+    if !options.charts.values.is_empty() {
+        return Vec::new();
+    }
+
+    deployments
+        .iter()
+        .filter(|deployment| deployment.candidate.kind == Kind::Chart)
+        .filter_map(|deployment| deployment.candidate.bare_chart(options))
+        .collect()
+}
+
+/// Turns load errors into "untested" entries. A sole deployment keeps its error, unless the cause
+/// may be this machine.
+fn mark_failures_untested(deployments: &mut [Deployment]) {
+    let is_sole = deployments.len() == 1;
+    for deployment in deployments {
+        let Err(error) = &deployment.loaded else { continue };
+        if is_sole && !is_of_this_machine(error) {
+            continue;
+        }
+
+        let place = error.place();
+        let message = error.to_string();
+        let reason = message.strip_prefix(&format!("{place}: ")).unwrap_or(&message).to_owned();
+
+        let mut releases = Releases::default();
+        releases.untested.push(Untested {
+            needs_operator: false,
+            subject: format!("{} {}", deployment.candidate.kind, deployment.name),
+            place,
+            fingerprint: reason.clone(),
+            reason,
+        });
+        deployment.loaded = Ok((ManifestSet::default(), releases));
+    }
+}
+
+/// Whether the manifests may be right, and only cannot be rendered on this machine.
 fn is_of_this_machine(error: &ManifestError) -> bool {
     error.is_template()
         || matches!(
@@ -226,119 +298,184 @@ fn is_of_this_machine(error: &ManifestError) -> bool {
         )
 }
 
-/// Loads the candidates, and of those that another one applies only what that one could not read.
+/// Loads the candidates of a scan in waves.
+///
+/// The first wave has the candidates that stand alone. A candidate that another one applies is
+/// loaded later, and only if that one could not read it. Candidates that a release declares are
+/// loaded last, and only if `takes_declared` is set.
 async fn load_all(
     scan: &mut Scan,
     on_error: OnBuildError,
     takes_declared: bool,
     options: &LoadOptions,
 ) -> Vec<Deployment> {
-    let (mut open, mut found) = (std::mem::take(&mut scan.candidates), Vec::<Deployment>::new());
-    let is_alone = open.len() == 1;
+    let mut pending = std::mem::take(&mut scan.candidates);
+    let is_alone = pending.len() == 1;
     let mut wave: Vec<Candidate> =
-        open.extract_if(.., |candidate| candidate.role == Role::Own).collect();
+        pending.extract_if(.., |candidate| candidate.role == Role::Own).collect();
+
+    let mut deployments: Vec<Deployment> = Vec::new();
     loop {
-        let loading: Vec<_> = wave
-            .into_iter()
-            .map(|candidate| (candidate.take_parsed(&mut scan.parsed), candidate))
-            .collect();
-        let loading = stream::iter(loading).map(|(parsed, candidate)| {
-            candidate
-                .load_parsed(parsed, is_alone, options)
-                .then(move |one| one.repaired(on_error, options))
-        });
-        let loaded: Vec<Deployment> = loading.buffered(AT_ONCE).collect().await;
-        // One broken part must not hide the others.
-        let parts: BTreeSet<PathBuf> = loaded
-            .iter()
-            .filter(|one| one.loaded.is_err())
-            .flat_map(|one| one.candidate.parts(options.root()))
-            .collect();
-        found.extend(loaded);
-        let applied = applied(&found);
-        open.retain(|candidate| !candidate.is_among(&applied));
-        // A folder comes before those that it may lead to.
-        wave = open
+        let loaded = load_wave(wave, &mut scan.parsed, is_alone, on_error, options).await;
+        let parts_of_failed = parts_of_failed(&loaded, options.root());
+        deployments.extend(loaded);
+
+        let applied = applied_paths(&deployments);
+        pending.retain(|candidate| !candidate.is_among(&applied));
+
+        // One broken part of a kustomization must not hide the other parts.
+        wave = pending
             .extract_if(.., |candidate| {
-                candidate.role != Role::Declared && parts.contains(&candidate.folder())
+                candidate.role != Role::Declared && parts_of_failed.contains(&candidate.folder())
             })
             .collect();
         if wave.is_empty() && takes_declared {
-            let rank = |candidate: &Candidate| {
-                (!scan.declaring.contains(&candidate.folder()), candidate.depth())
-            };
-            let first =
-                open.iter().filter(|candidate| candidate.role == Role::Declared).map(rank).min();
-            wave = open
-                .extract_if(.., |candidate| {
-                    candidate.role == Role::Declared && Some(rank(candidate)) == first
-                })
-                .collect();
+            wave = take_next_declared(&mut pending, &scan.declaring);
         }
         if wave.is_empty() {
-            return without_applied(found);
+            return without_applied(deployments);
         }
     }
 }
 
-/// The kustomizations, charts and files that were read for a declared release.
-fn applied(found: &[Deployment]) -> BTreeSet<PathBuf> {
-    let releases = found
-        .iter()
-        .filter_map(|deployment| deployment.loaded.as_ref().ok())
-        .map(|(_, releases)| releases);
-    releases.flat_map(|releases| releases.followed.iter().chain(&releases.used)).cloned().collect()
+/// Loads several candidates concurrently, and keeps their order.
+async fn load_wave(
+    candidates: Vec<Candidate>,
+    parsed_files: &mut BTreeMap<PathBuf, ManifestSet>,
+    is_alone: bool,
+    on_error: OnBuildError,
+    options: &LoadOptions,
+) -> Vec<Deployment> {
+    let with_parsed: Vec<_> = candidates
+        .into_iter()
+        .map(|candidate| (candidate.take_parsed(parsed_files), candidate))
+        .collect();
+
+    let loads = stream::iter(with_parsed).map(|(parsed, candidate)| {
+        candidate
+            .load_parsed(parsed, is_alone, options)
+            .then(move |deployment| deployment.repaired(on_error, options))
+    });
+    loads.buffered(CONCURRENT_LOADS).collect().await
 }
 
-/// Drops what another deployment applies. Of two that apply each other, the first stays.
-fn without_applied(mut found: Vec<Deployment>) -> Vec<Deployment> {
-    let by_any = applied(&found);
-    for index in (0..found.len()).rev() {
-        if found[index].candidate.is_among(&by_any) {
-            let one = found.remove(index);
-            if !one.candidate.is_among(&applied(&found)) {
-                found.insert(index, one);
+/// Returns the folders that the kustomizations which failed to load build on.
+fn parts_of_failed(deployments: &[Deployment], root: &Root) -> BTreeSet<PathBuf> {
+    deployments
+        .iter()
+        .filter(|deployment| deployment.loaded.is_err())
+        .flat_map(|deployment| deployment.candidate.parts(root))
+        .collect()
+}
+
+/// Takes the declared candidates to load next out of `pending`. A folder comes before those that it
+/// may lead to, so folders that are `declaring` releases go first, and then the shallowest.
+fn take_next_declared(
+    pending: &mut Vec<Candidate>,
+    declaring: &BTreeSet<PathBuf>,
+) -> Vec<Candidate> {
+    let rank =
+        |candidate: &Candidate| (!declaring.contains(&candidate.folder()), candidate.depth());
+    let best_rank =
+        pending.iter().filter(|candidate| candidate.role == Role::Declared).map(rank).min();
+
+    pending
+        .extract_if(.., |candidate| {
+            candidate.role == Role::Declared && Some(rank(candidate)) == best_rank
+        })
+        .collect()
+}
+
+/// Returns the kustomizations, charts and files that were read for a declared release.
+fn applied_paths(deployments: &[Deployment]) -> BTreeSet<PathBuf> {
+    deployments
+        .iter()
+        .filter_map(Deployment::releases)
+        .flat_map(|releases| releases.followed.iter().chain(&releases.used))
+        .cloned()
+        .collect()
+}
+
+/// Drops the deployments that another deployment applies. Of two that apply each other, the first
+/// stays.
+fn without_applied(mut deployments: Vec<Deployment>) -> Vec<Deployment> {
+    let applied_by_any = applied_paths(&deployments);
+    for index in (0..deployments.len()).rev() {
+        if !deployments[index].candidate.is_among(&applied_by_any) {
+            continue;
+        }
+
+        let deployment = deployments.remove(index);
+        let is_applied_by_rest = deployment.candidate.is_among(&applied_paths(&deployments));
+        if !is_applied_by_rest {
+            deployments.insert(index, deployment);
+        }
+    }
+    deployments
+}
+
+/// Drops each chart that does not render completely with its default values, if it was also loaded
+/// with a values file. A chart may need the values of one of its environments.
+fn without_bare_charts(mut deployments: Vec<Deployment>, root: &Root) -> Vec<Deployment> {
+    let charts_with_values: BTreeSet<PathBuf> = deployments
+        .iter()
+        .filter_map(|deployment| deployment.candidate.chart_of_values(root))
+        .collect();
+
+    deployments.retain(|deployment| {
+        deployment.is_complete() || !charts_with_values.contains(&deployment.candidate.folder())
+    });
+    deployments
+}
+
+/// Drops each failure that another deployment resolves or reports as well. Sorts the deployments by
+/// their paths.
+fn without_redundant_failures(deployments: Vec<Deployment>, root: &Root) -> Vec<Deployment> {
+    let failed_by_folder: BTreeMap<PathBuf, bool> = deployments
+        .iter()
+        .map(|deployment| (deployment.candidate.folder(), deployment.loaded.is_err()))
+        .collect();
+
+    let mut deployments = without_bare_charts(deployments, root);
+    for deployment in &mut deployments {
+        let Ok((_, releases)) = &mut deployment.loaded else { continue };
+        for (folder, subject) in &releases.unread {
+            if is_covered_by_own_load(folder, &failed_by_folder) {
+                releases.untested.retain(|untested| untested.subject != *subject);
             }
         }
     }
-    found
+
+    deployments.sort_by(|left, right| left.candidate.paths.cmp(&right.candidate.paths));
+    deployments
 }
 
-fn without_bare_charts(mut found: Vec<Deployment>, root: &Root) -> Vec<Deployment> {
-    let with_values = found.iter().filter_map(|one| one.candidate.chart_of_values(root));
-    let with_values: BTreeSet<PathBuf> = with_values.collect();
-    // A chart may need the values of its environments.
-    let is_whole = |one: &Deployment| {
-        one.loaded.as_ref().is_ok_and(|(_, releases)| releases.stand_ins.is_empty())
-    };
-    found.retain(|one| is_whole(one) || !with_values.contains(&one.candidate.folder()));
-    found
-}
+/// Whether a folder that a release could not read was loaded by itself, with a result that stands
+/// for the release too.
+fn is_covered_by_own_load(folder: &Folder, failed_by_folder: &BTreeMap<PathBuf, bool>) -> bool {
+    let Some(&has_failed) = failed_by_folder.get(&folder.path) else { return false };
 
-/// Drops a failure that another deployment answers or reports.
-fn settled(found: Vec<Deployment>, root: &Root) -> Vec<Deployment> {
-    let fails: BTreeMap<PathBuf, bool> =
-        found.iter().map(|one| (one.candidate.folder(), one.loaded.is_err())).collect();
     // The folder alone says nothing about the patches and variables of its declaration.
-    let is_answered = |folder: &Folder| {
-        fails.get(&folder.path).is_some_and(|fails| *fails || !folder.changes_objects())
-    };
-    let mut found = without_bare_charts(found, root);
-    for (_, releases) in found.iter_mut().filter_map(|one| one.loaded.as_mut().ok()) {
-        let is_read_alone = |untested: &Untested| {
-            releases
-                .unread
-                .iter()
-                .any(|(folder, of)| *of == untested.subject && is_answered(folder))
-        };
-        releases.untested =
-            releases.untested.iter().filter(|untested| !is_read_alone(untested)).cloned().collect();
-    }
-    found.sort_by(|one, other| one.candidate.paths.cmp(&other.candidate.paths));
-    found
+    has_failed || !folder.changes_objects()
 }
 
 impl Deployment {
+    /// Returns `None` if loading failed.
+    fn releases(&self) -> Option<&Releases> {
+        let (_, releases) = self.loaded.as_ref().ok()?;
+        Some(releases)
+    }
+
+    /// Whether the deployment has loaded, and needed no stand-ins for values.
+    fn is_complete(&self) -> bool {
+        self.releases().is_some_and(|releases| releases.stand_ins.is_empty())
+    }
+
+    fn has_missing_path(&self) -> bool {
+        matches!(self.loaded, Err(ManifestError::Missing { .. }))
+    }
+
+    /// Whether the deployment has a Redis, or may have one in a part that was not read.
     fn concerns_redis(&self) -> bool {
         match &self.loaded {
             Ok((_, releases)) => self.fingerprint.is_some() || !releases.untested.is_empty(),
@@ -346,56 +483,46 @@ impl Deployment {
         }
     }
 
-    fn call_untested_if(&mut self, is_untested: impl Fn(&ManifestError) -> bool) {
-        let Some(error) = self.loaded.as_ref().err().filter(|error| is_untested(error)) else {
-            return;
-        };
-        let (place, reason) = (error.place(), error.to_string());
-        let reason = reason.strip_prefix(&format!("{place}: ")).unwrap_or(&reason).to_owned();
-        let mut releases = Releases::default();
-        releases.untested.push(Untested {
-            needs_operator: false,
-            subject: format!("{} {}", self.candidate.kind, self.name),
-            place,
-            fingerprint: reason.clone(),
-            reason,
-        });
-        self.loaded = Ok((ManifestSet::default(), releases));
+    /// Whether loading failed, and nothing suggests that the files have a Redis.
+    fn is_unrelated_failure(&self, options: &LoadOptions) -> bool {
+        match &self.loaded {
+            // A reference that was not followed may lead to a Redis.
+            Ok(_) | Err(ManifestError::Reference { .. }) => false,
+            Err(ManifestError::Empty { .. }) => true,
+            Err(_) => !self.candidate.may_have_redis(options),
+        }
     }
 
     pub(crate) fn has_same_redis(&self, other: &Self) -> bool {
         self.fingerprint == other.fingerprint
     }
 
-    /// The files and folders that it is made from.
+    /// Returns the files and folders that the deployment is made from.
     pub(crate) fn sources(&self, options: &LoadOptions) -> BTreeSet<PathBuf> {
-        let followed = self
-            .loaded
-            .iter()
-            .flat_map(|(_, releases)| &releases.followed)
-            .flat_map(|path| super::sources(path, options));
-        let referred = self.loaded.iter().flat_map(|(_, releases)| &releases.referred).cloned();
-        self.same
-            .iter()
-            .chain([&self.candidate])
-            .flat_map(|one| one.sources(options))
-            .chain(followed)
-            .chain(referred)
-            .collect()
+        let mut sources = BTreeSet::new();
+        for candidate in self.same.iter().chain([&self.candidate]) {
+            sources.extend(candidate.sources(options));
+        }
+
+        if let Some(releases) = self.releases() {
+            for path in &releases.followed {
+                sources.extend(super::sources(path, options));
+            }
+            sources.extend(releases.referred.iter().cloned());
+        }
+        sources
     }
 }
 
-/// What may be a deployment in a repository, before anything is rendered, with every kustomization
-/// but bases.
+/// Returns the candidates of a repository without rendering any. It includes every kustomization
+/// except for bases.
 pub(crate) fn in_repository(
     top: &Path,
     options: &LoadOptions,
 ) -> Result<Vec<Candidate>, ManifestError> {
-    Ok(Scan::of(top, false, options)?
-        .candidates
-        .into_iter()
-        .filter(|candidate| candidate.role != Role::Base)
-        .collect())
+    let mut candidates = Scan::of(top, false, options)?.candidates;
+    candidates.retain(|candidate| candidate.role != Role::Base);
+    Ok(candidates)
 }
 
 /// A set that `ManifestSet::load` can read.
@@ -403,40 +530,47 @@ pub(crate) fn in_repository(
 pub struct Found {
     /// A file, a folder, a kustomization or a chart.
     pub path: PathBuf,
-    /// The folder or file that holds everything that it is made from.
+    /// The folder or file that holds everything that the set is made from.
     pub home: PathBuf,
 }
 
-/// The kustomizations except for bases, the charts and their environments, the Docker Compose
-/// files, and the folders with a Redis or a release in a file of their own. Kustomizations, charts
-/// and releases may turn out to have none.
+/// Lists the sets below `top` that may deploy a Redis, sorted by path.
+///
+/// These are the kustomizations except for bases, the charts and their environments, the Docker
+/// Compose files, and the folders with a Redis or a release in a file of their own. Kustomizations,
+/// charts and releases may turn out to have no Redis.
 ///
 /// # Errors
 /// A folder cannot be read.
 pub fn find(top: &Path) -> Result<Vec<Found>, ManifestError> {
-    let found = |candidate: Candidate| {
+    let candidates = in_repository(top, &LoadOptions::of_library())?;
+
+    let mut sets = Vec::new();
+    for candidate in candidates {
         let path = PathBuf::from(candidate.name());
         let home =
             if candidate.kind == Kind::Manifests { top.to_owned() } else { super::home(&path) };
-        Found {
-            path: if files::is_kustomization_file(&path) { top.to_owned() } else { path },
-            home,
-        }
-    };
-    let mut all: Vec<Found> =
-        in_repository(top, &LoadOptions::of_library())?.into_iter().map(found).collect();
-    all.sort();
-    Ok(all)
+        let path = if files::is_kustomization_file(&path) { top.to_owned() } else { path };
+        sets.push(Found { path, home });
+    }
+
+    sets.sort();
+    Ok(sets)
 }
 
-/// Whether a path is one deployment as it stands, so that nothing below it is searched.
+/// Whether a path is exactly one deployment, so that nothing below it is searched. That holds for a
+/// file, and for a kustomization or a chart that is not the top of the repository.
 fn is_one_deployment(path: &Path, root: &Root) -> bool {
+    if !path.under(root).is_dir() {
+        return true;
+    }
+
     let is_top = path.join(".git").under(root).exists()
         || path.under(root).canonicalize().ok() == root.folder().ok();
-    !path.under(root).is_dir()
-        || !is_top
-            && (files::kustomization_in(path, root).is_some()
-                || super::render::plan::is_chart(path, root))
+    if is_top {
+        return false;
+    }
+    files::kustomization_in(path, root).is_some() || super::render::plan::is_chart(path, root)
 }
 
 #[cfg(test)]

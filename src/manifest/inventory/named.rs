@@ -17,17 +17,19 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A file or a folder of plain manifests.
+/// A file or a folder of plain manifests that the user named.
 struct NamedPath {
     path: PathBuf,
     is_folder: bool,
     set: ManifestSet,
     roles: Roles,
+    /// The keys of its objects, except for namespaces.
     keys: BTreeSet<ObjectKey>,
 }
 
 impl NamedPath {
-    /// `None` for any other path, and for one that cannot be read: loading it alone reports that.
+    /// Returns `None` if the path holds anything but plain manifests. Also returns `None` if it
+    /// cannot be read: it is then loaded alone, which reports the error.
     fn read(path: &Path, options: &LoadOptions) -> Option<Self> {
         let root = options.root();
         if Candidate::named(path, options).kind != Kind::Manifests {
@@ -39,14 +41,16 @@ impl NamedPath {
             let text = files::read_text(&file, root).ok().filter(|text| !may_declare(text))?;
             set.read_in(&text, &files::normal(&file)).ok()?;
         }
-        let written = set.objects.len();
+        let written_count = set.objects.len();
         set.settle();
 
+        // Settling removes duplicates, so a folder whose count shrinks may hold alternatives.
         let is_folder = path.under(root).is_dir();
-        let has_alternatives = is_folder && set.objects.len() < written;
-        if written == 0 || has_alternatives || !untested::of_operators(&set).is_empty() {
+        let has_alternatives = is_folder && set.objects.len() < written_count;
+        if written_count == 0 || has_alternatives || !untested::of_operators(&set).is_empty() {
             return None;
         }
+
         let keys = set
             .objects
             .iter()
@@ -60,42 +64,45 @@ impl NamedPath {
         !self.roles.redis.is_empty()
     }
 
+    fn has_master(&self) -> bool {
+        self.roles.redis.iter().any(|redis| !redis.replicates)
+    }
+
+    /// Whether both paths define the same object.
     fn overlaps(&self, other: &Self) -> bool {
         !self.keys.is_disjoint(&other.keys)
     }
 
-    /// Whether the two are versions of one server, or of one configuration.
-    fn is_rival_of(&self, other: &Self) -> bool {
+    /// Whether the two paths are alternative versions of one server, or of one configuration.
+    fn is_alternative_to(&self, other: &Self) -> bool {
         if self.path == other.path || self.has_redis() != other.has_redis() {
             return false;
         }
+
         let has_server = self.roles.servers().chain(other.roles.servers()).next().is_some();
         self.keys
             .intersection(&other.keys)
             .any(|key| has_server || ["ConfigMap", "Secret"].contains(&key.kind.as_str()))
     }
 
-    /// Whether a script of its replicas may look for a Redis of the other path.
+    /// Whether a script of this path's replicas may look for a Redis of the other path.
     fn may_follow(&self, other: &Self) -> bool {
         let mut texts = Vec::new();
-        for redis in self.roles.redis.iter().filter(|redis| redis.replicates) {
-            let Some(container) = self
-                .set
-                .get(&redis.server.id.workload)
-                .and_then(|object| object.at(&redis.server.id.pointer))
-            else {
-                continue;
-            };
+        for replica in self.roles.redis.iter().filter(|redis| redis.replicates) {
+            let id = &replica.server.id;
+            let Some(workload) = self.set.get(&id.workload) else { continue };
+            let Some(container) = workload.at(&id.pointer) else { continue };
             for field in ["command", "args", "env"] {
                 every_text(&container[field], &mut texts);
             }
         }
+
         let mut services = other.roles.servers().flat_map(|server| &server.services);
         services.any(|service| texts.iter().any(|text| has_words(text, &service.key.name)))
     }
 }
 
-/// The paths of each deployment.
+/// Groups the paths, so that each group is one deployment.
 pub(super) fn groups(paths: &[PathBuf], options: &LoadOptions) -> Vec<Vec<PathBuf>> {
     let mut groups = projects::merged(paths, options.root());
     if groups.len() < 2 {
@@ -104,54 +111,66 @@ pub(super) fn groups(paths: &[PathBuf], options: &LoadOptions) -> Vec<Vec<PathBu
 
     let named: Vec<NamedPath> =
         paths.iter().filter_map(|path| NamedPath::read(path, options)).collect();
-    let joined: Vec<Vec<PathBuf>> =
-        alternatives(&named).into_iter().map(joined).filter(|group| group.len() > 1).collect();
+    let joined: Vec<Vec<PathBuf>> = combinations(&named)
+        .into_iter()
+        .map(dependent_paths)
+        .filter(|group| group.len() > 1)
+        .collect();
+
     groups.retain(|group| !joined.iter().flatten().any(|path| group.contains(path)));
     groups.extend(joined);
     groups
 }
 
-/// For each path that has a rival, the paths that can be applied beside it, and then itself: the
-/// last path names a deployment. Without rivals, all paths.
-fn alternatives(named: &[NamedPath]) -> Vec<Vec<&NamedPath>> {
-    let mut groups = Vec::new();
-    for own in named.iter().filter(|own| named.iter().any(|other| own.is_rival_of(other))) {
-        let mut group = vec![own];
-        for other in named {
-            if group.iter().all(|member| member.path != other.path && !member.overlaps(other)) {
-                group.push(other);
-            }
+/// Returns the combinations of paths that can be applied together: one for each path that has an
+/// alternative. If no path has one, the only combination has all paths.
+fn combinations(named: &[NamedPath]) -> Vec<Vec<&NamedPath>> {
+    let mut combinations = Vec::new();
+    for path in named {
+        if named.iter().any(|other| path.is_alternative_to(other)) {
+            combinations.push(combination_with(path, named));
         }
-        group.rotate_left(1);
-        groups.push(group);
     }
-    if !groups.is_empty() {
-        return groups;
+    if !combinations.is_empty() {
+        return combinations;
     }
 
-    // The order matters only for an object that is defined twice.
-    let mut all = Vec::from_iter(named);
-    if !any_overlap(&all) {
-        all.sort_by_key(|one| {
-            (one.has_redis(), one.roles.redis.iter().any(|redis| !redis.replicates))
-        });
+    // The order matters only if an object is defined twice. Otherwise the master can go last, where
+    // it names the deployment.
+    let mut paths: Vec<&NamedPath> = named.iter().collect();
+    if !any_overlap(&paths) {
+        paths.sort_by_key(|path| (path.has_redis(), path.has_master()));
     }
-    vec![all]
+    vec![paths]
+}
+
+/// Returns the paths that can be applied beside `main`, followed by `main` itself, because the last
+/// path names a deployment.
+fn combination_with<'n>(main: &'n NamedPath, named: &'n [NamedPath]) -> Vec<&'n NamedPath> {
+    let mut combination = vec![main];
+    for other in named {
+        if combination.iter().all(|member| member.path != other.path && !member.overlaps(other)) {
+            combination.push(other);
+        }
+    }
+    combination.rotate_left(1);
+    combination
 }
 
 fn any_overlap(paths: &[&NamedPath]) -> bool {
-    paths
-        .iter()
-        .enumerate()
-        .any(|(index, one)| paths[..index].iter().any(|other| one.overlaps(other)))
+    for (index, path) in paths.iter().enumerate() {
+        if paths[..index].iter().any(|earlier| path.overlaps(earlier)) {
+            return true;
+        }
+    }
+    false
 }
 
-/// Those of the paths that are one deployment; none if each is complete by itself.
-fn joined(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
-    let mut set = ManifestSet {
-        objects: paths.iter().flat_map(|one| one.set.objects.clone()).collect(),
-        remarks: Vec::new(),
-    };
+/// Returns those of the paths that form one deployment. The result is empty if they have no Redis,
+/// or if each path is complete by itself.
+fn dependent_paths(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
+    let objects = paths.iter().flat_map(|named| named.set.objects.clone()).collect();
+    let mut set = ManifestSet { objects, remarks: Vec::new() };
     set.settle();
     let index = Index::of(&set);
     let roles = Roles::of_index(&index);
@@ -159,29 +178,41 @@ fn joined(mut paths: Vec<&NamedPath>) -> Vec<PathBuf> {
         return Vec::new();
     }
 
-    // A shell pattern names unrelated files too. An unrelated folder was named for a Redis that it
-    // does not have.
+    // Unrelated files stay, because a shell pattern names them too. An unrelated folder is left
+    // out: the user named it for a Redis that it does not have.
     let needed: BTreeSet<ObjectKey> = index.relevant(&roles).map(Object::key).collect();
-    paths.retain(|one| !one.is_folder || !one.keys.is_disjoint(&needed));
-    let workload = |redis: usize| roles.redis[redis].server.id.workload.clone();
-    let sets: Vec<BTreeSet<ObjectKey>> =
-        roles.sets(&index).into_iter().map(|set| set.into_iter().map(workload).collect()).collect();
-    if paths.iter().all(|one| is_complete(one, &paths, &sets)) {
+    paths.retain(|named| !named.is_folder || !named.keys.is_disjoint(&needed));
+
+    let replication_sets = replication_sets(&index, &roles);
+    if paths.iter().all(|named| is_complete(named, &paths, &replication_sets)) {
         return Vec::new();
     }
 
-    paths.into_iter().map(|one| one.path.clone()).collect()
+    paths.into_iter().map(|named| named.path.clone()).collect()
 }
 
-fn is_complete(own: &NamedPath, all: &[&NamedPath], sets: &[BTreeSet<ObjectKey>]) -> bool {
-    let splits_a_set =
-        sets.iter().any(|set| !set.is_disjoint(&own.keys) && !set.is_subset(&own.keys));
-    if !own.has_redis() || splits_a_set {
+/// Returns the groups of Redis workloads that belong together, such as a master and its replicas.
+fn replication_sets(index: &Index<'_>, roles: &Roles) -> Vec<BTreeSet<ObjectKey>> {
+    let workload = |position: usize| roles.redis[position].server.id.workload.clone();
+    roles.sets(index).into_iter().map(|set| set.into_iter().map(workload).collect()).collect()
+}
+
+/// Whether a path has a Redis that needs nothing from the other paths.
+fn is_complete(
+    named: &NamedPath,
+    all_paths: &[&NamedPath],
+    replication_sets: &[BTreeSet<ObjectKey>],
+) -> bool {
+    let has_part_of_a_set = replication_sets
+        .iter()
+        .any(|set| !set.is_disjoint(&named.keys) && !set.is_subset(&named.keys));
+    if !named.has_redis() || has_part_of_a_set {
         return false;
     }
 
-    let missing = Index::of(&own.set).missing(&own.roles);
-    all.iter()
-        .filter(|other| other.path != own.path)
-        .all(|other| missing.is_disjoint(&other.keys) && !own.may_follow(other))
+    let missing = Index::of(&named.set).missing(&named.roles);
+    all_paths
+        .iter()
+        .filter(|other| other.path != named.path)
+        .all(|other| missing.is_disjoint(&other.keys) && !named.may_follow(other))
 }

@@ -1,4 +1,4 @@
-//! Finds the manifests of an operator in a tree.
+//! Finds the manifests of a Kubernetes operator in a directory tree.
 
 use super::walk::walk;
 use crate::{
@@ -9,8 +9,8 @@ use crate::{
 };
 use std::{collections::BTreeSet, path::Path};
 
-/// The objects of the charts, kustomizations and folders below `top` that define the group or give
-/// rights to it.
+/// Loads the charts, kustomizations and folders below `top` that define the API group `group`, or
+/// that grant RBAC permissions for it. Returns all their objects.
 pub(crate) async fn around_group(
     top: &Path,
     group: &str,
@@ -20,31 +20,34 @@ pub(crate) async fn around_group(
     if !top.under(root).is_dir() {
         return Ok(Vec::new());
     }
+
     let tree = walk(top, false, root)?.tree;
     let mut paths = BTreeSet::new();
     for file in &tree.files {
-        // A file that cannot be read is no part of an operator that can run.
-        let Some(text) = files::read_text(file, root).ok().filter(|text| text.contains(group))
-        else {
+        // A file that cannot be read is not part of an operator that can run.
+        let Ok(text) = files::read_text(file, root) else { continue };
+        if !text.contains(group) {
             continue;
-        };
-        // `helm template` leaves out the folder `crds`.
-        if file.iter().any(|folder| folder == "crds")
-            && !file.iter().any(|folder| folder == "templates")
-        {
+        }
+
+        // `helm template` leaves out the folder `crds`, so its files are loaded directly.
+        if is_in_folder(file, "crds") && !is_in_folder(file, "templates") {
             paths.insert(file.as_path());
         } else if text.contains(CRD) || text.contains("apiGroups") {
-            let built = tree
-                .charts
-                .iter()
-                .chain(tree.kustomizations.iter().rev())
-                .find(|folder| file.starts_with(folder));
-            paths.extend(built.map(AsRef::as_ref).or(file.parent()));
+            let mut rendered_folders = tree.charts.iter().chain(tree.kustomizations.iter().rev());
+            let rendered_folder = rendered_folders.find(|folder| file.starts_with(folder));
+            paths.extend(rendered_folder.map(AsRef::as_ref).or(file.parent()));
         }
     }
+
     let mut objects = Vec::new();
     for path in paths {
-        objects.extend(Box::pin(ManifestSet::load_with(path, options)).await?.objects);
+        let set = Box::pin(ManifestSet::load_with(path, options)).await?;
+        objects.extend(set.objects);
     }
     Ok(objects)
+}
+
+fn is_in_folder(file: &Path, folder_name: &str) -> bool {
+    file.iter().any(|component| component == folder_name)
 }

@@ -1,4 +1,8 @@
-//! Groups the plain manifests of a tree into candidates.
+//! Groups the plain manifests of a directory tree into candidates.
+//!
+//! Plain manifests have no kustomization or chart that says which files belong together. A folder
+//! becomes one candidate if its files can be applied together. Otherwise each file with a Redis
+//! becomes a candidate, together with the other files that this Redis needs.
 
 use super::{Candidate, Kind, rendered::Rendered};
 use crate::{
@@ -16,454 +20,629 @@ use crate::{
 use std::{
     cell::{LazyCell, OnceCell},
     collections::{BTreeSet, HashMap},
-    ffi::OsStr,
     fs,
     path::{Path, PathBuf},
     sync::OnceLock,
 };
 
 /// Words in the paths of files that are not applied with the others.
-const EXAMPLES: [&str; 9] =
+const EXAMPLE_WORDS: [&str; 9] =
     ["example", "examples", "sample", "samples", "docs", "test", "tests", "e2e", "fixtures"];
 
-/// What a file does for a deployment.
+/// Kinds that the files of two different Redis deployments in one folder may both define.
+const SHAREABLE_KINDS: [&str; 4] = ["ConfigMap", "Secret", "Service", "PersistentVolumeClaim"];
+
+/// The part that a file contributes to a deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Holds {
+enum FileContent {
     /// Objects that a Redis may need.
     Other,
     /// Replicas or Sentinels, which belong to a master.
     Followers,
+    /// Releases of Flux, Argo CD or helmfile.
     Releases,
-    /// A Redis, or what may be one.
+    /// A Redis, or something that may be one.
     Redis,
 }
 
+/// A file of plain manifests.
 pub(super) struct File {
     pub(super) path: PathBuf,
-    /// The objects as they are written, or the text and why it has none.
-    read: Result<ManifestSet, (String, String)>,
-    /// Found when it is needed: most files of a folder that is one deployment are never asked.
-    part: OnceLock<Part>,
+    /// The objects as they are written.
+    objects: Result<ManifestSet, BrokenFile>,
+    /// Computed on demand, because most files of a folder that is one deployment never need it.
+    analysis: OnceLock<FileAnalysis>,
     options: LoadOptions,
 }
 
-/// What a file has and lacks.
-struct Part {
-    holds: Holds,
-    /// The objects that its Redis needs and it does not have.
+/// A file that cannot be read or parsed.
+struct BrokenFile {
+    /// Empty if the file cannot be read at all.
+    text: String,
+    reason: String,
+}
+
+/// The content of a file, and the objects that it lacks.
+struct FileAnalysis {
+    content: FileContent,
+    /// The objects that the file's Redis needs and that the file does not define.
     missing: BTreeSet<ObjectKey>,
 }
 
-impl Part {
-    fn known(holds: Holds) -> OnceLock<Self> {
-        Self { holds, missing: BTreeSet::new() }.into()
+impl FileAnalysis {
+    /// Returns a cell that is already filled, for a file whose content is clear without analysis.
+    fn known(content: FileContent) -> OnceLock<Self> {
+        Self { content, missing: BTreeSet::new() }.into()
     }
 }
 
 impl File {
-    /// `None` for a file that is no manifest.
+    /// Parses a file, given the result of reading it. Returns `None` if it is not a manifest.
     pub(super) fn of(
         path: &Path,
         text: Result<String, ManifestError>,
         options: &LoadOptions,
     ) -> Option<Self> {
-        let mut set = ManifestSet::default();
-        let (text, error) = match text {
-            Ok(text)
-                if !["kind", "Kind", "apiVersion"].iter().any(|word| text.contains(word))
-                    && !is_about_redis(path, &text) =>
-            {
-                return None;
+        let text = match text {
+            Ok(text) => text,
+            Err(error @ ManifestError::NotText { .. }) => {
+                let bytes = fs::read(path.under(options.root())).unwrap_or_default();
+                let text = String::from_utf8_lossy(&bytes).into_owned();
+                return Some(Self::broken(path, text, &error, options));
             }
-            Ok(text) => {
-                let error = set.read_in(&text, &files::normal(path)).err();
-                (text, error)
-            }
-            Err(error @ ManifestError::NotText { .. }) => (
-                String::from_utf8_lossy(&fs::read(path.under(options.root())).unwrap_or_default())
-                    .into_owned(),
-                Some(error),
-            ),
-            Err(error) => (String::new(), Some(error)),
+            Err(error) => return Some(Self::broken(path, String::new(), &error, options)),
         };
-        let mut file = Self {
-            path: path.to_owned(),
-            read: Ok(set),
-            part: OnceLock::new(),
-            options: options.clone(),
-        };
-        if let Some(error) = error {
-            // What may not be read may be anything.
-            let is_unknown = matches!(error, ManifestError::Unreadable { .. });
-            let is_named = text.is_empty()
-                && mentions_redis(&path.file_name().unwrap_or_default().to_string_lossy());
-            file.part = Part::known(if is_unknown || is_named || is_about_redis(path, &text) {
-                Holds::Redis
-            } else {
-                Holds::Other
-            });
-            file.read = Err((text, error.to_string()));
-        } else if !hints_at_redis(&text) {
-            file.part = Part::known(Holds::Other);
+
+        let has_keyword = ["kind", "Kind", "apiVersion"].iter().any(|word| text.contains(word));
+        if !has_keyword && !is_about_redis(path, &text) {
+            return None;
         }
-        Some(file)
+
+        let mut set = ManifestSet::default();
+        if let Err(error) = set.read_in(&text, &files::normal(path)) {
+            return Some(Self::broken(path, text, &error, options));
+        }
+
+        let analysis = if hints_at_redis(&text) {
+            OnceLock::new()
+        } else {
+            FileAnalysis::known(FileContent::Other)
+        };
+        Some(Self { path: path.to_owned(), objects: Ok(set), analysis, options: options.clone() })
+    }
+
+    /// Returns a file without objects, and guesses from its name and text whether it has a Redis.
+    fn broken(path: &Path, text: String, error: &ManifestError, options: &LoadOptions) -> Self {
+        // A file that we may not read could hold anything.
+        let is_unreadable = matches!(error, ManifestError::Unreadable { .. });
+        let is_named_redis = text.is_empty()
+            && mentions_redis(&path.file_name().unwrap_or_default().to_string_lossy());
+        let may_have_redis = is_unreadable || is_named_redis || is_about_redis(path, &text);
+        let content = if may_have_redis { FileContent::Redis } else { FileContent::Other };
+
+        Self {
+            path: path.to_owned(),
+            objects: Err(BrokenFile { text, reason: error.to_string() }),
+            analysis: FileAnalysis::known(content),
+            options: options.clone(),
+        }
     }
 
     pub(super) fn of_helmfile(path: &Path, options: &LoadOptions) -> Self {
         Self {
             path: path.to_owned(),
-            read: Ok(ManifestSet::default()),
-            part: Part::known(Holds::Releases),
+            objects: Ok(ManifestSet::default()),
+            analysis: FileAnalysis::known(FileContent::Releases),
             options: options.clone(),
         }
     }
 
-    fn part(&self) -> &Part {
-        self.part.get_or_init(|| self.classify())
+    fn analysis(&self) -> &FileAnalysis {
+        self.analysis.get_or_init(|| self.analyze())
     }
 
-    fn classify(&self) -> Part {
-        let mut set = together([self]);
+    fn content(&self) -> FileContent {
+        self.analysis().content
+    }
+
+    fn analyze(&self) -> FileAnalysis {
         let has_operator =
-            self.read.iter().any(|written| !untested::of_operators(written).is_empty());
-        set.settle();
+            self.objects.as_ref().is_ok_and(|written| !untested::of_operators(written).is_empty());
+        let set = combined_set([self]);
         let index = Index::of(&set);
         let roles = Roles::of_index(&index);
-        let holds = match () {
-            () if has_operator || roles.redis.iter().any(|redis| !redis.replicates) => Holds::Redis,
-            () if !untested::unknown_servers(&index, &roles).is_empty() => Holds::Redis,
-            () if roles.servers().next().is_some() => Holds::Followers,
-            () if !declared(&set.objects, &[], &self.options).is_empty() => Holds::Releases,
-            () => Holds::Other,
+
+        let has_master = roles.redis.iter().any(|redis| !redis.replicates);
+        let content = if has_operator
+            || has_master
+            || !untested::unknown_servers(&index, &roles).is_empty()
+        {
+            FileContent::Redis
+        } else if roles.servers().next().is_some() {
+            FileContent::Followers
+        } else if declared(&set.objects, &[], &self.options).is_empty() {
+            FileContent::Other
+        } else {
+            FileContent::Releases
         };
-        Part {
-            holds,
-            missing: if matches!(holds, Holds::Redis | Holds::Followers) {
-                index.missing(&roles)
-            } else {
-                BTreeSet::new()
-            },
-        }
+
+        let missing = match content {
+            FileContent::Redis | FileContent::Followers => index.missing(&roles),
+            FileContent::Releases | FileContent::Other => BTreeSet::new(),
+        };
+        FileAnalysis { content, missing }
     }
 
-    /// Whether its workloads are only parts: they lack the selector, and also their pods' labels or
-    /// all images.
+    /// Whether the file looks like a patch: it has workloads, and all of them are incomplete.
     pub(super) fn is_patch(&self) -> bool {
-        let is_partial = |workload: Workload<'_>| {
-            let lacks_labels =
-                workload.object.api_version() == "apps/v1" && workload.labels().is_empty();
-            workload.object.at("/spec/selector").is_none()
-                && (lacks_labels || workload.containers().all(|one| one.json["image"].is_null()))
-        };
-        self.read.iter().any(|set| {
-            set.workloads().next().is_some()
-                && set.workloads().all(is_partial)
-                && untested::of_operators(set).is_empty()
-        })
+        let Ok(set) = &self.objects else { return false };
+        set.workloads().next().is_some()
+            && set.workloads().all(is_incomplete)
+            && untested::of_operators(set).is_empty()
     }
 
     pub(super) fn has_redis(&self) -> bool {
-        matches!(self.part().holds, Holds::Redis | Holds::Followers)
+        matches!(self.content(), FileContent::Redis | FileContent::Followers)
     }
 
-    /// Whether it only adds objects to the deployment of another file.
+    /// Whether the file only adds objects to the deployment of another file.
     pub(super) fn is_bystander(&self) -> bool {
-        self.part().holds == Holds::Other
+        self.content() == FileContent::Other
     }
 
+    /// Whether the file can be the main file of a deployment: it has a master or a release.
+    fn is_main(&self) -> bool {
+        matches!(self.content(), FileContent::Redis | FileContent::Releases)
+    }
+
+    /// Returns the path and the objects, or `None` if the file is broken.
     pub(super) fn into_parsed(self) -> Option<(PathBuf, ManifestSet)> {
-        Some((self.path, self.read.ok()?))
+        Some((self.path, self.objects.ok()?))
     }
 
+    /// Returns the objects as they are written. A broken file has none.
+    fn written_objects(&self) -> &[Object] {
+        match &self.objects {
+            Ok(set) => &set.objects,
+            Err(_) => &[],
+        }
+    }
+
+    /// Returns the keys of the objects, except for namespaces.
     fn keys(&self) -> impl Iterator<Item = ObjectKey> {
-        let objects = self
-            .read
+        self.written_objects()
             .iter()
-            .flat_map(|set| &set.objects)
-            .filter(|object| object.kind() != "Namespace");
-        objects.map(Object::key).map(|key| ObjectKey {
-            namespace: if key.namespace.is_empty() { "default".into() } else { key.namespace },
-            ..key
-        })
+            .filter(|object| object.kind() != "Namespace")
+            .map(key_with_namespace)
+    }
+
+    fn defines_any(&self, keys: &BTreeSet<ObjectKey>) -> bool {
+        self.keys().any(|key| keys.contains(&key))
+    }
+
+    fn is_in_same_folder(&self, other: &Self) -> bool {
+        self.path.parent() == other.path.parent()
     }
 }
 
-/// Copies of their objects, without the locations of the fields.
-fn together<'f>(files: impl IntoIterator<Item = &'f File>) -> ManifestSet {
-    let objects = files.into_iter().flat_map(|file| &file.read).flat_map(|set| &set.objects);
-    let objects = objects.map(|object| Object::made(object.json.clone(), object.place.clone()));
-    ManifestSet { objects: objects.collect(), remarks: Vec::new() }
+/// Whether a workload lacks its selector, and also the labels of its pods or all its images.
+fn is_incomplete(workload: Workload<'_>) -> bool {
+    let lacks_selector = workload.object.at("/spec/selector").is_none();
+    let lacks_labels = workload.object.api_version() == "apps/v1" && workload.labels().is_empty();
+    let lacks_images = workload.containers().all(|container| container.json["image"].is_null());
+    lacks_selector && (lacks_labels || lacks_images)
 }
 
+/// Returns the key of an object, with the default namespace if it names none.
+fn key_with_namespace(object: &Object) -> ObjectKey {
+    let mut key = object.key();
+    if key.namespace.is_empty() {
+        key.namespace = "default".into();
+    }
+    key
+}
+
+/// Returns one settled set with copies of the files' objects, without the locations of their
+/// fields.
+fn combined_set<'f>(files: impl IntoIterator<Item = &'f File>) -> ManifestSet {
+    let objects = files
+        .into_iter()
+        .flat_map(File::written_objects)
+        .map(|object| Object::made(object.json.clone(), object.place.clone()))
+        .collect();
+
+    let mut set = ManifestSet { objects, remarks: Vec::new() };
+    set.settle();
+    set
+}
+
+/// Whether the path of a file below `top` marks it as an example, a test or documentation.
 pub(crate) fn is_example(top: &Path, file: &Path) -> bool {
     let below = file.strip_prefix(top).unwrap_or(file).to_string_lossy().to_lowercase();
-    below.split(['/', '.', '-', '_']).any(|word| EXAMPLES.contains(&word))
+    below.split(['/', '.', '-', '_']).any(|word| EXAMPLE_WORDS.contains(&word))
 }
 
-/// Takes out the broken files that define nothing that a Redis needs, and returns why each cannot
-/// be read.
+/// Removes the broken files that define nothing that a Redis needs, and returns why each cannot be
+/// read.
 pub(super) fn remove_unrelated(files: &mut Vec<File>) -> Vec<String> {
-    if !files.iter().any(|file| file.read.is_err() && file.is_bystander()) {
+    if !files.iter().any(|file| file.objects.is_err() && file.is_bystander()) {
         return Vec::new();
     }
-    let needed: BTreeSet<(String, String)> = files::on_all_cores(files, File::part)
+
+    let needed: BTreeSet<ObjectKey> = files::on_all_cores(files, File::analysis)
         .into_iter()
-        .flat_map(|part| &part.missing)
-        .map(|key| (key.kind.clone(), key.name.clone()))
+        .flat_map(|analysis| &analysis.missing)
+        .cloned()
         .collect();
-    let is_needed = |text: &str| {
-        let has =
-            |line: String| text.lines().any(|own| own.replace(['"', '\''], "").contains(&line));
-        needed
-            .iter()
-            .any(|(kind, name)| has(format!("kind: {kind}")) && has(format!("name: {name}")))
-    };
-    let is_unrelated = |file: &mut File| {
-        file.is_bystander() && file.read.as_ref().is_err_and(|(text, _)| !is_needed(text))
-    };
     files
-        .extract_if(.., is_unrelated)
-        .filter_map(|file| file.read.err())
-        .map(|(_, reason)| reason)
+        .extract_if(.., |file| is_broken_and_unneeded(file, &needed))
+        .filter_map(|file| file.objects.err())
+        .map(|broken| broken.reason)
         .collect()
 }
 
-/// Whether one file or subfolder has every Redis and release.
-pub(super) fn is_in_one_part(top: &Path, files: &[File]) -> bool {
-    let parts = files
-        .iter()
-        .filter(|file| !file.is_bystander())
-        .filter_map(|file| file.path.strip_prefix(top).ok()?.iter().next());
-    parts.collect::<BTreeSet<_>>().len() == 1
+fn is_broken_and_unneeded(file: &File, needed: &BTreeSet<ObjectKey>) -> bool {
+    let Err(broken) = &file.objects else { return false };
+    file.is_bystander() && !needed.iter().any(|key| seems_to_define(&broken.text, key))
 }
 
-/// The candidates among files that are sorted by their paths.
+/// Whether a text that cannot be parsed has the kind and the name of an object.
+fn seems_to_define(text: &str, key: &ObjectKey) -> bool {
+    let has_field =
+        |field: &str| text.lines().any(|line| line.replace(['"', '\''], "").contains(field));
+    has_field(&format!("kind: {}", key.kind)) && has_field(&format!("name: {}", key.name))
+}
+
+/// Whether one file or subfolder of `top` has every Redis and release.
+pub(super) fn is_in_one_part(top: &Path, files: &[File]) -> bool {
+    let entries: BTreeSet<PathBuf> = files
+        .iter()
+        .filter(|file| !file.is_bystander())
+        .filter_map(|file| entry_containing(top, file))
+        .collect();
+    entries.len() == 1
+}
+
+/// Returns the entry of `folder` that is the file or contains it. Returns `None` if the file is not
+/// below the folder.
+fn entry_containing(folder: &Path, file: &File) -> Option<PathBuf> {
+    let name = file.path.strip_prefix(folder).ok()?.iter().next()?;
+    Some(folder.join(name))
+}
+
+/// Groups files into candidates. The files must be sorted by path. `may_be_whole` allows `top`
+/// itself to be one candidate.
 pub(super) fn candidates(
     top: &Path,
     files: &[File],
     rendered: &Rendered<'_>,
-    is_whole: bool,
+    may_be_whole: bool,
 ) -> Vec<Candidate> {
     let mut grouping = Grouping {
         top,
         rendered,
-        is_whole,
-        all: files,
-        owners: OnceCell::new(),
-        found: Vec::new(),
+        may_be_whole,
+        all_files: files,
+        definitions: OnceCell::new(),
+        candidates: Vec::new(),
     };
-    grouping.folder(top, files);
-    grouping.found
+    grouping.group_folder(top, files);
+    grouping.candidates
 }
 
+/// The state of [`candidates`] while it descends into the tree.
 struct Grouping<'a> {
     top: &'a Path,
     rendered: &'a Rendered<'a>,
-    is_whole: bool,
-    all: &'a [File],
-    owners: OnceCell<HashMap<ObjectKey, Vec<&'a File>>>,
-    found: Vec<Candidate>,
+    may_be_whole: bool,
+    all_files: &'a [File],
+    /// The cache of [`Self::files_defining`].
+    definitions: OnceCell<HashMap<ObjectKey, Vec<&'a File>>>,
+    candidates: Vec<Candidate>,
 }
 
 impl<'a> Grouping<'a> {
-    /// The files without a Redis that define an object.
-    fn owners(&self, key: &ObjectKey) -> &[&'a File] {
-        let owners = self.owners.get_or_init(|| {
-            let mut owners = HashMap::<_, Vec<_>>::new();
-            for file in self.all.iter().filter(|file| file.is_bystander()) {
-                file.keys().for_each(|key| owners.entry(key).or_default().push(file));
-            }
-            owners
-        });
-        owners.get(key).map_or(&[], Vec::as_slice)
+    /// Returns the files without a Redis or a release that define an object.
+    fn files_defining(&self, key: &ObjectKey) -> &[&'a File] {
+        let definitions = self.definitions.get_or_init(|| definitions_by_key(self.all_files));
+        definitions.get(key).map_or(&[], Vec::as_slice)
     }
 
-    /// Makes one candidate of a folder if its files belong together, and otherwise looks at its
-    /// parts.
-    fn folder(&mut self, folder: &Path, files: &'a [File]) {
+    /// Makes one candidate of a folder if its files belong together. Otherwise groups its own files
+    /// and each subfolder separately. `files` are all files below the folder.
+    fn group_folder(&mut self, folder: &Path, files: &'a [File]) {
         if files.iter().all(File::is_bystander) {
             return;
         }
-        let part_of = |file: &File| {
-            file.path
-                .strip_prefix(folder)
-                .ok()
-                .and_then(|below| below.iter().next())
-                .map(|name| folder.join(name))
-        };
-        let (direct, below): (Vec<&[File]>, Vec<&[File]>) = files
-            .chunk_by(|one, other| part_of(one) == part_of(other))
-            .partition(|part| part[0].path.parent() == Some(folder));
-        let direct: Vec<&File> = direct.into_iter().flatten().collect();
-        let leads = |file: &File| matches!(file.part().holds, Holds::Redis | Holds::Releases);
-        let is_one = match folder == self.top {
-            true => self.is_whole,
-            // The only part with any files is named instead.
-            false if direct.is_empty() && below.len() == 1 => false,
-            false => {
-                direct.iter().any(|file| leads(file))
-                    || below.iter().filter(|part| part.iter().any(leads)).count() <= 1
+
+        let mut direct_files: Vec<&'a File> = Vec::new();
+        let mut subfolders: Vec<&'a [File]> = Vec::new();
+        let entries = files.chunk_by(|left, right| {
+            entry_containing(folder, left) == entry_containing(folder, right)
+        });
+        for entry in entries {
+            if entry[0].path.parent() == Some(folder) {
+                direct_files.extend(entry);
+            } else {
+                subfolders.push(entry);
             }
+        }
+
+        let may_be_one = if folder == self.top {
+            self.may_be_whole
+        } else {
+            looks_like_one_deployment(&direct_files, &subfolders)
         };
-        let is_hidden = |name: &OsStr| name.to_string_lossy().starts_with('.');
-        let has_hidden = files
-            .iter()
-            .filter_map(|file| file.path.parent()?.strip_prefix(folder).ok())
-            .any(|below| below.iter().any(is_hidden));
-        // An example is no part of what lies beside it.
-        let has_redis_in_examples =
-            files.iter().any(|file| is_example(folder, &file.path) && !file.is_bystander());
-        let applied: Vec<&File> = files
-            .iter()
-            .filter(|file| {
-                has_redis_in_examples
-                    || file.path.parent() == Some(folder)
-                    || !is_example(folder, &file.path)
-            })
-            .collect();
-        if is_one && !has_hidden && self.rendered.is_plain(folder) && !collide(&applied) {
-            return self.add(folder, &applied, &[]);
+        let has_hidden_folder = files.iter().any(|file| is_in_hidden_folder(folder, file));
+        let applied = applied_files(folder, files);
+        let is_plain_folder = may_be_one && !has_hidden_folder && self.rendered.is_plain(folder);
+        if is_plain_folder && !are_alternatives(&applied) {
+            self.add_candidates(folder, &applied, &[]);
+            return;
         }
+
         if folder == self.top {
-            files::on_all_cores(files, File::part);
+            // Every file will be analyzed now, so do that in parallel.
+            files::on_all_cores(files, File::analysis);
         }
-        self.files(&direct);
-        for part in below {
-            self.folder(&part_of(&part[0]).unwrap_or_default(), part);
+        self.group_files(&direct_files);
+        for subfolder_files in subfolders {
+            let subfolder = entry_containing(folder, &subfolder_files[0]).unwrap_or_default();
+            self.group_folder(&subfolder, subfolder_files);
         }
     }
 
-    /// Makes a candidate of each file with a Redis or a release, with what it needs of the files
-    /// beside it.
-    fn files(&mut self, files: &[&'a File]) {
-        let (leading, mut others): (Vec<&File>, Vec<&File>) = files
-            .iter()
-            .partition(|file| matches!(file.part().holds, Holds::Redis | Holds::Releases));
-        let has_master =
-            leading.iter().any(|file| file.part().holds == Holds::Redis && file.read.is_ok());
-        let is_alone = |file: &mut &File| {
-            file.part().holds == Holds::Followers
-                && (!has_master || leading.iter().any(|master| collide(&[master, file])))
-        };
-        let alone: Vec<&File> = others.extract_if(.., is_alone).collect();
+    /// Makes a candidate of each file of one folder that has a Redis or a release, together with
+    /// the files beside it that it needs.
+    fn group_files(&mut self, files: &[&'a File]) {
+        let (main_files, mut others): (Vec<&File>, Vec<&File>) =
+            files.iter().copied().partition(|file| file.is_main());
+        let lone_followers: Vec<&File> =
+            others.extract_if(.., |file| is_lone_follower(file, &main_files)).collect();
+
         let mut taken: BTreeSet<&Path> = BTreeSet::new();
-        for file in leading.iter().chain(&alone) {
+        for &file in main_files.iter().chain(&lone_followers) {
             if !taken.insert(&file.path) {
                 continue;
             }
-            let mut keys: BTreeSet<ObjectKey> = file.keys().collect();
-            let mut is_new = |other: &&File| {
-                other.keys().all(|key| !keys.contains(&key)) && {
-                    keys.extend(other.keys());
-                    true
-                }
-            };
-            let followers = alone.iter().filter(|other| {
-                file.part().holds == Holds::Followers && !taken.contains(other.path.as_path())
-            });
-            let beside: Vec<&File> = followers
-                .chain(&others)
-                .copied()
-                .filter(|other| file.has_redis() && is_new(other))
-                .collect();
-            let needed = needed(file, beside);
+
+            let mut neighbors: Vec<&File> = Vec::new();
+            if file.content() == FileContent::Followers {
+                let followers = lone_followers.iter().copied();
+                neighbors.extend(followers.filter(|other| !taken.contains(other.path.as_path())));
+            }
+            if file.has_redis() {
+                neighbors.extend(others.iter().copied());
+            }
+
+            let needed = needed_files(file, without_redefinitions(file, neighbors));
             taken.extend(needed.iter().map(|other| other.path.as_path()));
-            self.add(&file.path, &[file], &needed);
+            self.add_candidates(&file.path, &[file], &needed);
         }
-        for file in
-            others.iter().filter(|file| file.has_redis() && !taken.contains(file.path.as_path()))
-        {
-            self.add(&file.path, &[file], &[]);
+
+        // These are followers that no master has taken.
+        for file in others {
+            if file.has_redis() && !taken.contains(file.path.as_path()) {
+                self.add_candidates(&file.path, &[file], &[]);
+            }
         }
     }
 
-    fn add(&mut self, path: &Path, own: &[&File], beside: &[&File]) {
-        // Only a file that is not among them can add an object.
-        let files = || own.iter().chain(beside).filter(|_| own.len() < self.all.len());
-        let defined: BTreeSet<ObjectKey> = files().flat_map(|file| file.keys()).collect();
-        let missing =
-            files().flat_map(|file| &file.part().missing).filter(|key| !defined.contains(key));
-        let shared = |file: &File| {
-            file.path.iter().zip(path).take_while(|(one, other)| one == other).count()
+    /// Adds the candidate at `path`, which consists of its `own` files, the files `beside` it, and
+    /// files from elsewhere that define the objects it still lacks.
+    ///
+    /// Each environment may have its own version of such an object. Then there is one candidate for
+    /// each version.
+    fn add_candidates(&mut self, path: &Path, own: &[&File], beside: &[&File]) {
+        let providers = self.providers_of_missing(path, own, beside);
+        let Some(versions) = providers.iter().find(|files| files.len() > 1) else {
+            self.candidates.push(build_candidate(path, own, beside, &providers, None));
+            return;
         };
-        let nearest = |key| {
-            let owners =
-                self.owners(key).iter().copied().filter(|file| !is_example(self.top, &file.path));
-            let owners: Vec<&File> =
-                owners.filter(|file| file.keys().all(|key| !defined.contains(&key))).collect();
-            let most = owners.iter().map(|file| shared(file)).max();
-            owners.into_iter().filter(|file| Some(shared(file)) == most).collect::<Vec<_>>()
-        };
-        let owners: Vec<Vec<&File>> = missing.map(nearest).collect();
-        // Each environment may have its own version of an object. Its file then names the
-        // candidate.
-        let alternatives = owners.iter().find(|owners| owners.len() > 1);
-        for chosen in alternatives
-            .map_or_else(|| vec![None], |files| files.iter().copied().map(Some).collect())
-        {
-            let is_beside_it = |file: &&&File| {
-                chosen.is_some_and(|chosen| chosen.path.parent() == file.path.parent())
-            };
-            let is_it = |file: &&&File| chosen.is_some_and(|chosen| chosen.path == file.path);
-            let picked = owners.iter().filter_map(|owners| {
-                owners.iter().find(is_it).or(owners.iter().find(is_beside_it)).or(owners.first())
-            });
-            let mut with: BTreeSet<PathBuf> =
-                beside.iter().chain(picked).map(|file| file.path.clone()).collect();
-            let plan = Plan {
-                files: own
-                    .iter()
-                    .map(|file| file.path.clone())
-                    .chain(with.iter().cloned())
-                    .collect(),
-                ..Plan::default()
-            };
-            if let Some(chosen) = chosen {
-                with.remove(&chosen.path);
-                with.insert(path.to_owned());
-            }
-            let candidate =
-                Candidate::of(Kind::Manifests, chosen.map_or(path, |chosen| &chosen.path));
-            self.found.push(Candidate {
-                with: with.into_iter().collect(),
-                plan: Some(plan),
-                ..candidate
-            });
+
+        for &version in versions {
+            self.candidates.push(build_candidate(path, own, beside, &providers, Some(version)));
         }
+    }
+
+    /// Returns, for each object that the files lack, the files nearest to `path` that define it.
+    fn providers_of_missing(
+        &self,
+        path: &Path,
+        own: &[&File],
+        beside: &[&File],
+    ) -> Vec<Vec<&'a File>> {
+        // Only a file that is not among them can add an object.
+        if own.len() >= self.all_files.len() {
+            return Vec::new();
+        }
+
+        let defined: BTreeSet<ObjectKey> =
+            own.iter().chain(beside).flat_map(|file| file.keys()).collect();
+        own.iter()
+            .chain(beside)
+            .flat_map(|file| &file.analysis().missing)
+            .filter(|key| !defined.contains(key))
+            .map(|key| self.nearest_providers(key, path, &defined))
+            .collect()
+    }
+
+    /// Returns the files nearest to `path` that define `key`. Examples do not count, nor do files
+    /// that would redefine an object that is already `defined`.
+    fn nearest_providers(
+        &self,
+        key: &ObjectKey,
+        path: &Path,
+        defined: &BTreeSet<ObjectKey>,
+    ) -> Vec<&'a File> {
+        let mut providers = self.files_defining(key).to_vec();
+        providers.retain(|file| !is_example(self.top, &file.path) && !file.defines_any(defined));
+
+        let longest = providers.iter().map(|file| common_prefix_len(&file.path, path)).max();
+        providers.retain(|file| Some(common_prefix_len(&file.path, path)) == longest);
+        providers
     }
 }
 
-/// Those of the files that have an object which the Redis of `file` needs.
-fn needed<'f>(file: &File, beside: Vec<&'f File>) -> Vec<&'f File> {
-    let mut set = together(beside.iter().copied().chain([file]));
-    set.settle();
+/// Indexes the files without a Redis or a release by the objects that they define.
+fn definitions_by_key(files: &[File]) -> HashMap<ObjectKey, Vec<&File>> {
+    let mut definitions: HashMap<ObjectKey, Vec<&File>> = HashMap::new();
+    for file in files.iter().filter(|file| file.is_bystander()) {
+        for key in file.keys() {
+            definitions.entry(key).or_default().push(file);
+        }
+    }
+    definitions
+}
+
+/// Counts the leading components that two paths share.
+fn common_prefix_len(left: &Path, right: &Path) -> usize {
+    left.iter().zip(right).take_while(|(left, right)| left == right).count()
+}
+
+/// Whether a folder has a main file of its own, or at most one subfolder with main files.
+fn looks_like_one_deployment(direct_files: &[&File], subfolders: &[&[File]]) -> bool {
+    // If all files are in one subfolder, that subfolder is the better name.
+    if direct_files.is_empty() && subfolders.len() == 1 {
+        return false;
+    }
+    if direct_files.iter().any(|file| file.is_main()) {
+        return true;
+    }
+    subfolders.iter().filter(|files| files.iter().any(File::is_main)).count() <= 1
+}
+
+/// Whether the name of a folder between `folder` and the file starts with a dot.
+fn is_in_hidden_folder(folder: &Path, file: &File) -> bool {
+    let Some(parent) = file.path.parent() else { return false };
+    let Ok(below) = parent.strip_prefix(folder) else { return false };
+    below.iter().any(|name| name.to_string_lossy().starts_with('.'))
+}
+
+/// Returns the files that are applied if `folder` is one deployment. Examples in its subfolders are
+/// left out, unless an example has a Redis or a release.
+fn applied_files<'f>(folder: &Path, files: &'f [File]) -> Vec<&'f File> {
+    let has_redis_in_examples =
+        files.iter().any(|file| is_example(folder, &file.path) && !file.is_bystander());
+    if has_redis_in_examples {
+        return files.iter().collect();
+    }
+
+    files
+        .iter()
+        .filter(|file| file.path.parent() == Some(folder) || !is_example(folder, &file.path))
+        .collect()
+}
+
+/// Whether a file has replicas or Sentinels that cannot join the main files of its folder: there is
+/// no master, or the file is an alternative to a main file.
+fn is_lone_follower(file: &File, main_files: &[&File]) -> bool {
+    if file.content() != FileContent::Followers {
+        return false;
+    }
+
+    let has_master =
+        main_files.iter().any(|main| main.content() == FileContent::Redis && main.objects.is_ok());
+    !has_master || main_files.iter().any(|&main| are_alternatives(&[main, file]))
+}
+
+/// Keeps the neighbors that redefine no object of `file`, and none of an earlier neighbor.
+fn without_redefinitions<'f>(file: &File, neighbors: Vec<&'f File>) -> Vec<&'f File> {
+    let mut defined: BTreeSet<ObjectKey> = file.keys().collect();
+    let mut kept = Vec::new();
+    for neighbor in neighbors {
+        if !neighbor.defines_any(&defined) {
+            defined.extend(neighbor.keys());
+            kept.push(neighbor);
+        }
+    }
+    kept
+}
+
+/// Keeps the neighbors that define an object which the Redis of `file` needs.
+fn needed_files<'f>(file: &File, mut neighbors: Vec<&'f File>) -> Vec<&'f File> {
+    let set = combined_set(neighbors.iter().copied().chain([file]));
     let index = Index::of(&set);
     let roles = Roles::of_index(&index);
-    let used = index.relevant(&roles).filter(|_| roles.servers().next().is_some());
-    let used: BTreeSet<&Path> = used.map(|object| object.place.file.as_path()).collect();
-    beside.into_iter().filter(|other| used.contains(files::normal(&other.path).as_path())).collect()
+    if roles.servers().next().is_none() {
+        return Vec::new();
+    }
+
+    let used: BTreeSet<&Path> =
+        index.relevant(&roles).map(|object| object.place.file.as_path()).collect();
+    neighbors.retain(|neighbor| used.contains(files::normal(&neighbor.path).as_path()));
+    neighbors
 }
 
-/// Whether the files are alternatives: two of them define the same Redis or release, or two folders
-/// the same object of one.
-fn collide(files: &[&File]) -> bool {
+/// Builds one candidate for [`Grouping::add_candidates`]. `version` is the file that was chosen
+/// among several which define one object. That file then names the candidate.
+fn build_candidate(
+    path: &Path,
+    own: &[&File],
+    beside: &[&File],
+    providers: &[Vec<&File>],
+    version: Option<&File>,
+) -> Candidate {
+    let mut with: BTreeSet<PathBuf> = beside.iter().map(|file| file.path.clone()).collect();
+    for files in providers {
+        if let Some(provider) = pick_provider(files, version) {
+            with.insert(provider.path.clone());
+        }
+    }
+
+    let files = own.iter().map(|file| file.path.clone()).chain(with.iter().cloned()).collect();
+    let plan = Plan { files, ..Plan::default() };
+
+    let mut name = path;
+    if let Some(version) = version {
+        with.remove(&version.path);
+        with.insert(path.to_owned());
+        name = &version.path;
+    }
+    Candidate {
+        with: with.into_iter().collect(),
+        plan: Some(plan),
+        ..Candidate::of(Kind::Manifests, name)
+    }
+}
+
+/// Picks one of the files that define an object: the chosen `version`, or else a file in the folder
+/// of that version, or else the first.
+fn pick_provider<'f>(providers: &[&'f File], version: Option<&File>) -> Option<&'f File> {
+    let Some(version) = version else { return providers.first().copied() };
+    let itself = providers.iter().find(|file| file.path == version.path);
+    let sibling = providers.iter().find(|file| file.is_in_same_folder(version));
+    itself.or(sibling).or(providers.first()).copied()
+}
+
+/// Whether the files cannot be applied together: two of them define the same Redis or release, or
+/// two folders define the same object of one.
+fn are_alternatives(files: &[&File]) -> bool {
     let needed = LazyCell::new(|| {
-        files.iter().flat_map(|file| &file.part().missing).collect::<BTreeSet<_>>()
+        files.iter().flat_map(|file| &file.analysis().missing).collect::<BTreeSet<_>>()
     });
-    let mut owners: HashMap<ObjectKey, &File> = HashMap::new();
-    files.iter().any(|file| {
-        file.keys().any(|key| {
-            let Some(&first) = owners.get(&key) else {
-                owners.insert(key, file);
-                return false;
+
+    let mut first_definitions: HashMap<ObjectKey, &File> = HashMap::new();
+    for &file in files {
+        for key in file.keys() {
+            let Some(&first) = first_definitions.get(&key) else {
+                first_definitions.insert(key, file);
+                continue;
             };
-            let is_config = ["ConfigMap", "Secret", "Service", "PersistentVolumeClaim"]
-                .contains(&key.kind.as_str());
-            let leading = [first, file].iter().filter(|file| !file.is_bystander()).count();
-            let is_apart = first.path.parent() != file.path.parent();
-            first.path != file.path
-                && (leading == 2 && !is_config
-                    || is_apart && (leading > 0 || needed.contains(&key)))
-        })
-    })
+            if first.path == file.path {
+                continue;
+            }
+
+            let with_redis = [first, file].iter().filter(|file| !file.is_bystander()).count();
+            let is_conflict = if first.is_in_same_folder(file) {
+                with_redis == 2 && !SHAREABLE_KINDS.contains(&key.kind.as_str())
+            } else {
+                with_redis > 0 || needed.contains(&key)
+            };
+            if is_conflict {
+                return true;
+            }
+        }
+    }
+    false
 }

@@ -1,4 +1,8 @@
 //! Groups Compose files into projects.
+//!
+//! A project is the list of files that one `docker compose -f A -f B` would merge. A file with a
+//! default name, such as `compose.yaml`, starts a project. Any other file may be a *fragment* that
+//! only changes the services of a *base* file, so its bases are guessed from the service names.
 
 use super::Candidate;
 use crate::{
@@ -15,143 +19,223 @@ use std::{
     sync::OnceLock,
 };
 
-/// Each Compose file of a tree. It is read when its services are first needed.
-type Services<'f> = BTreeMap<&'f PathBuf, OnceLock<ServiceNames>>;
-
-/// The projects with a Redis among the Compose files of a tree.
-pub(super) fn candidates(found: &[PathBuf], trust: &Trust) -> Vec<Candidate> {
+/// Returns a candidate for each project among these Compose files that may have a Redis.
+pub(super) fn candidates(compose_files: &[PathBuf], trust: &Trust) -> Vec<Candidate> {
     let root = trust.root();
-    let overrides: BTreeSet<PathBuf> =
-        found.iter().filter_map(|file| compose::override_of(file, root)).collect();
-    let defaults: BTreeSet<&PathBuf> =
-        found.iter().filter(|file| compose::has_default_name(file)).collect();
-    let services: Services<'_> = found.iter().map(|file| (file, OnceLock::new())).collect();
-    let project = |file: &PathBuf| {
-        let own = [Some(file.clone()), compose::override_of(file, root)].into_iter().flatten();
-        let paths: Vec<PathBuf> = if defaults.contains(file) {
-            compose::chosen_by_env(file, trust).unwrap_or_else(|| own.collect())
-        } else {
-            bases(file, &services, &defaults, root).into_iter().cloned().chain(own).collect()
-        };
-        let sources = compose::sources(&paths, trust);
-        (paths, sources)
-    };
-    let own: Vec<PathBuf> =
-        found.iter().filter(|file| !overrides.contains(*file)).cloned().collect();
-    let mut projects = files::on_all_cores(&own, project);
-    // A file that `COMPOSE_FILE` names does not run alone as well.
-    projects.sort_by_key(|(paths, _)| Reverse(paths.len()));
-    let included = projects.iter().flat_map(|(paths, sources)| {
-        sources
-            .iter()
-            .map(|source| files::normal(source))
-            .filter(|source| !paths.iter().any(|path| files::normal(path) == *source))
-    });
-    let included: BTreeSet<PathBuf> = included.collect();
-    let names_redis = |file: &PathBuf| {
-        files::is_manifest_name(file)
-            && files::read_text(file, root)
-                .is_ok_and(|text| mentions_any_server(&text) || text.contains("6379"))
-    };
-    let with_redis = projects.into_iter().filter(|(paths, sources)| {
-        sources.iter().any(names_redis) || compose::has_redis_image(paths, trust)
-    });
-    let candidates = with_redis.map(|(paths, _)| Candidate::of_compose(paths, root));
-    let mut names = BTreeSet::new();
-    candidates
-        .filter(|one| names.insert(one.folder()))
-        .filter(|one| compose::has_default_name(one.path()) || !included.contains(&one.folder()))
-        .collect()
-}
+    let mut projects = find_projects(compose_files, trust);
+    // The largest project comes first, so that a file that `COMPOSE_FILE` names does not also run
+    // alone.
+    projects.sort_by_key(|project| Reverse(project.paths.len()));
+    let included = included_files(&projects);
 
-fn names<'s>(services: &'s Services<'_>, file: &PathBuf, root: &Root) -> &'s ServiceNames {
-    services[file].get_or_init(|| ServiceNames::of(file, root))
-}
-
-fn beside<'f>(fragment: &Path, services: &Services<'f>) -> Vec<&'f PathBuf> {
-    services
-        .keys()
-        .copied()
-        .filter(|file| *file != fragment && file.parent() == fragment.parent())
-        .collect()
-}
-
-/// The files that a fragment is most likely given after: its base, then the only file beside it
-/// that defines a service which the base lacks.
-fn bases<'f>(
-    fragment: &PathBuf,
-    services: &Services<'f>,
-    defaults: &BTreeSet<&'f PathBuf>,
-    root: &Root,
-) -> Vec<&'f PathBuf> {
-    let changed = &names(services, fragment, root).changed;
-    let is_variant_of = |base: &PathBuf| {
-        base.parent() == fragment.parent()
-            && defaults.contains(base)
-            && compose::only_changes(fragment, base, root)
-    };
-    let mut bases = Vec::from_iter(
-        base_of(fragment, services, defaults, root)
-            .filter(|base| !changed.is_empty() || is_variant_of(base)),
-    );
-    for service in changed {
-        let defines = |file: &PathBuf| names(services, file, root).defined.contains(service);
-        if !bases.iter().any(|base| defines(base) || names(services, base, root).includes) {
-            let mut defining = beside(fragment, services).into_iter().filter(|file| defines(file));
-            bases.extend(defining.next().filter(|_| defining.next().is_none()));
+    let mut seen = BTreeSet::new();
+    let mut candidates = Vec::new();
+    for project in projects {
+        if !project.may_have_redis(trust) {
+            continue;
+        }
+        let candidate = Candidate::of_compose(project.paths, root);
+        let is_new = seen.insert(candidate.folder());
+        let runs_by_itself =
+            compose::has_default_name(candidate.path()) || !included.contains(&candidate.folder());
+        if is_new && runs_by_itself {
+            candidates.push(candidate);
         }
     }
-    bases
+    candidates
 }
 
-/// The nearest default file. Before one in a folder above comes a complete file beside the fragment
-/// that has one of its services.
-fn base_of<'f>(
-    fragment: &PathBuf,
-    services: &Services<'f>,
-    defaults: &BTreeSet<&'f PathBuf>,
-    root: &Root,
-) -> Option<&'f PathBuf> {
-    let default_in =
-        |folder: &Path| defaults.iter().copied().find(|file| file.parent() == Some(folder));
-    let fits = |base: &ServiceNames| {
-        base.changed.is_empty()
-            && (base.includes
-                || !base.defined.is_disjoint(&names(services, fragment, root).changed))
-    };
-    let beside = beside(fragment, services);
-    let complete = || beside.iter().copied().find(|file| fits(names(services, file, root)));
-    let mut folders = fragment.ancestors().skip(1);
-    let overridden = fragment
-        .file_name()
-        .map(|name| fragment.with_file_name(name.to_string_lossy().replace(".override", "")));
-    let overridden = beside.iter().copied().find(|file| Some(*file) == overridden.as_ref());
-    overridden
-        .or_else(|| folders.next().and_then(default_in))
-        .or_else(complete)
-        .or_else(|| folders.find_map(default_in))
+/// Returns one project for each file that is not the default override of another file.
+fn find_projects(compose_files: &[PathBuf], trust: &Trust) -> Vec<ComposeProject> {
+    let root = trust.root();
+    let overrides: BTreeSet<PathBuf> =
+        compose_files.iter().filter_map(|file| compose::override_of(file, root)).collect();
+    let main_files: Vec<PathBuf> =
+        compose_files.iter().filter(|file| !overrides.contains(*file)).cloned().collect();
+
+    let tree = ComposeTree::new(compose_files, root);
+    files::on_all_cores(&main_files, |file| tree.project_for(file, trust))
 }
 
-/// The paths of a command line, with Compose files merged as by `-f A -f B`. A default file in
-/// another folder starts a project of its own.
+/// Returns the normalized paths that a project reads in addition to its own Compose files.
+fn included_files(projects: &[ComposeProject]) -> BTreeSet<PathBuf> {
+    let mut included = BTreeSet::new();
+    for project in projects {
+        let own_files: Vec<PathBuf> =
+            project.paths.iter().map(|path| files::normal(path)).collect();
+        let sources = project.sources.iter().map(|source| files::normal(source));
+        included.extend(sources.filter(|source| !own_files.contains(source)));
+    }
+    included
+}
+
+struct ComposeProject {
+    /// The Compose files, in the order of `-f`.
+    paths: Vec<PathBuf>,
+    /// All files that the project is made from.
+    sources: BTreeSet<PathBuf>,
+}
+
+impl ComposeProject {
+    fn may_have_redis(&self, trust: &Trust) -> bool {
+        self.sources.iter().any(|file| file_mentions_redis(file, trust.root()))
+            || compose::has_redis_image(&self.paths, trust)
+    }
+}
+
+fn file_mentions_redis(file: &Path, root: &Root) -> bool {
+    files::is_manifest_name(file)
+        && files::read_text(file, root)
+            .is_ok_and(|text| mentions_any_server(&text) || text.contains("6379"))
+}
+
+/// All Compose files of a directory tree.
+struct ComposeTree<'f> {
+    /// The services of each file. A file is read when its services are first needed.
+    services: BTreeMap<&'f Path, OnceLock<ServiceNames>>,
+    /// The files with a default name.
+    default_files: BTreeSet<&'f Path>,
+    root: &'f Root,
+}
+
+impl<'f> ComposeTree<'f> {
+    fn new(compose_files: &'f [PathBuf], root: &'f Root) -> Self {
+        let paths = compose_files.iter().map(PathBuf::as_path);
+        Self {
+            services: paths.clone().map(|file| (file, OnceLock::new())).collect(),
+            default_files: paths.filter(|file| compose::has_default_name(file)).collect(),
+            root,
+        }
+    }
+
+    /// Returns the project that `file` most likely runs in.
+    fn project_for(&self, file: &Path, trust: &Trust) -> ComposeProject {
+        let mut own_files = vec![file.to_owned()];
+        own_files.extend(compose::override_of(file, self.root));
+
+        let paths: Vec<PathBuf> = if self.default_files.contains(file) {
+            compose::chosen_by_env(file, trust).unwrap_or(own_files)
+        } else {
+            self.bases(file).into_iter().map(Path::to_owned).chain(own_files).collect()
+        };
+        let sources = compose::sources(&paths, trust);
+        ComposeProject { paths, sources }
+    }
+
+    /// Returns the files that most likely come before a fragment on the command line: its main
+    /// base, and for each service that is still undefined the only sibling that defines it.
+    fn bases(&self, fragment: &Path) -> Vec<&'f Path> {
+        let changed_services = &self.services_in(fragment).changed;
+
+        let mut bases = Vec::new();
+        if let Some(base) = self.main_base(fragment)
+            && (!changed_services.is_empty() || self.is_variant_of(fragment, base))
+        {
+            bases.push(base);
+        }
+
+        for service in changed_services {
+            if !bases.iter().any(|base| self.may_define(base, service)) {
+                bases.extend(self.only_sibling_defining(fragment, service));
+            }
+        }
+        bases
+    }
+
+    /// Returns the file that a fragment most likely changes. In order of preference, that is:
+    ///
+    /// 1. the sibling with the same name but without `.override`,
+    /// 2. the default file in the same folder,
+    /// 3. a complete sibling that has one of the fragment's services,
+    /// 4. the nearest default file in a folder above.
+    fn main_base(&self, fragment: &Path) -> Option<&'f Path> {
+        let siblings = self.siblings(fragment);
+        let mut folders = fragment.ancestors().skip(1);
+
+        overridden_sibling(fragment, &siblings)
+            .or_else(|| self.default_file_in(folders.next()?))
+            .or_else(|| siblings.iter().copied().find(|file| self.is_complete_base(file, fragment)))
+            .or_else(|| folders.find_map(|folder| self.default_file_in(folder)))
+    }
+
+    /// Whether `base` needs no base itself, and may define a service that `fragment` changes.
+    fn is_complete_base(&self, base: &Path, fragment: &Path) -> bool {
+        let services = self.services_in(base);
+        if !services.changed.is_empty() {
+            return false;
+        }
+        services.includes || !services.defined.is_disjoint(&self.services_in(fragment).changed)
+    }
+
+    /// Whether `base` is the default file beside `fragment`, and `fragment` only redefines its
+    /// services.
+    fn is_variant_of(&self, fragment: &Path, base: &Path) -> bool {
+        base.parent() == fragment.parent()
+            && self.default_files.contains(base)
+            && compose::only_changes(fragment, base, self.root)
+    }
+
+    /// Whether a file defines the service, or includes other files, which may define it.
+    fn may_define(&self, file: &Path, service: &str) -> bool {
+        let services = self.services_in(file);
+        services.defined.contains(service) || services.includes
+    }
+
+    fn only_sibling_defining(&self, fragment: &Path, service: &str) -> Option<&'f Path> {
+        let siblings = self.siblings(fragment).into_iter();
+        let mut defining = siblings.filter(|file| self.services_in(file).defined.contains(service));
+        let first = defining.next()?;
+        defining.next().is_none().then_some(first)
+    }
+
+    /// Returns the other Compose files in the folder of `fragment`.
+    fn siblings(&self, fragment: &Path) -> Vec<&'f Path> {
+        let paths = self.services.keys().copied();
+        paths.filter(|file| *file != fragment && file.parent() == fragment.parent()).collect()
+    }
+
+    fn default_file_in(&self, folder: &Path) -> Option<&'f Path> {
+        self.default_files.iter().copied().find(|file| file.parent() == Some(folder))
+    }
+
+    fn services_in(&self, file: &Path) -> &ServiceNames {
+        self.services[file].get_or_init(|| ServiceNames::of(file, self.root))
+    }
+}
+
+/// Returns `app.yaml` for `app.override.yaml`, if it is among the siblings.
+fn overridden_sibling<'f>(fragment: &Path, siblings: &[&'f Path]) -> Option<&'f Path> {
+    let name = fragment.file_name()?.to_string_lossy().replace(".override", "");
+    let overridden = fragment.with_file_name(name);
+    siblings.iter().copied().find(|file| *file == overridden.as_path())
+}
+
+/// Splits the paths of a command line into groups that are deployed together.
+///
+/// Compose files are merged as by `-f A -f B`, except that a file with a default name in another
+/// folder starts a new project. Any other path is a group of its own.
 pub(super) fn merged(paths: &[PathBuf], root: &Root) -> Vec<Vec<PathBuf>> {
-    let (mut groups, mut project) = (Vec::<Vec<PathBuf>>::new(), None::<usize>);
+    let mut groups: Vec<Vec<PathBuf>> = Vec::new();
+    // The index in `groups` of the latest Compose project.
+    let mut current_project: Option<usize> = None;
+
     for path in paths {
         if paths.len() == 1 || !compose::is_compose_file(path, root) {
             groups.push(vec![path.clone()]);
-            continue;
-        }
-        let is_beside =
-            |first: &PathBuf| files::normal(first).parent() == files::normal(path).parent();
-        match project
-            .filter(|index| !compose::has_default_name(path) || is_beside(&groups[*index][0]))
+        } else if let Some(index) = current_project
+            && joins_project(path, &groups[index][0])
         {
-            Some(index) => groups[index].push(path.clone()),
-            None => {
-                project = Some(groups.len());
-                groups.push(vec![path.clone()]);
-            }
+            groups[index].push(path.clone());
+        } else {
+            current_project = Some(groups.len());
+            groups.push(vec![path.clone()]);
         }
     }
     groups
+}
+
+/// Whether a Compose file on the command line belongs to the project that `first_file` starts.
+fn joins_project(file: &Path, first_file: &Path) -> bool {
+    !compose::has_default_name(file)
+        || files::normal(first_file).parent() == files::normal(file).parent()
 }

@@ -1,4 +1,6 @@
-//! The kustomizations and charts of a tree, and the files that belong to them.
+//! Finds the kustomizations and charts of a directory tree, and the files that belong to them.
+//!
+//! kustomize or Helm reads those files, so the scan must not also treat them as plain manifests.
 
 use super::{Candidate, Kind, candidate::Role};
 use crate::{
@@ -21,162 +23,222 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// A kustomization in a folder of such a name is only for others to build on.
-const BASES: [&str; 4] = ["base", "bases", "common", "components"];
-/// The folders of a chart that Helm and its test tools read.
-const OF_CHARTS: [&str; 6] = ["templates", "charts", "crds", "files", "ci", "tests"];
+/// A kustomization below a folder with one of these names is only a base for overlays.
+const BASE_FOLDERS: [&str; 4] = ["base", "bases", "common", "components"];
+/// The subfolders of a chart that Helm and its test tools read.
+const CHART_SUBFOLDERS: [&str; 6] = ["templates", "charts", "crds", "files", "ci", "tests"];
 
+/// The paths of a directory tree that kustomize and Helm read.
 pub(super) struct Rendered<'t> {
     tree: &'t Tree,
-    /// Those that are no part of another chart or of a kustomization.
+    /// The charts that are not part of another chart or of a kustomization.
     pub(super) charts: Vec<&'t PathBuf>,
-    /// From here on, paths are normal.
+    /// The normalized folders of all charts.
     all_charts: BTreeSet<PathBuf>,
+    kustomize: KustomizeReferences,
+    /// The normalized paths that are, or contain, a chart, a kustomization or a file that a
+    /// kustomization refers to.
+    paths_with_inputs: BTreeSet<PathBuf>,
+}
+
+/// The normalized paths that the kustomizations of a tree declare.
+#[derive(Default)]
+struct KustomizeReferences {
+    /// The folders of the kustomizations of kind `Component`.
     components: BTreeSet<PathBuf>,
-    /// The files and folders that kustomizations name.
-    referred: BTreeSet<PathBuf>,
+    /// The files and folders that any kustomization refers to.
+    referenced: BTreeSet<PathBuf>,
     /// The folders that a kustomization above them includes.
-    included: BTreeSet<PathBuf>,
-    /// The folders that hold any of all that.
-    shared: BTreeSet<PathBuf>,
+    included_subfolders: BTreeSet<PathBuf>,
+    /// The charts and values files that `helmCharts` entries use.
+    helm_inputs: BTreeSet<PathBuf>,
+}
+
+impl KustomizeReferences {
+    /// Reads the kustomizations in these folders. One that cannot be read is skipped.
+    fn read(folders: &[PathBuf], trust: &Trust) -> Self {
+        let kustomizations = files::on_all_cores(folders, |folder| {
+            Kustomization::read(folder, trust.root()).ok().flatten()
+        });
+
+        let mut references = Self::default();
+        for kustomization in kustomizations.iter().flatten() {
+            references.add(kustomization, trust);
+        }
+        references
+    }
+
+    fn add(&mut self, kustomization: &Kustomization, trust: &Trust) {
+        let folder = files::normal(&kustomization.folder);
+        self.referenced.extend(kustomization.references());
+
+        let releases = of_kustomization(kustomization, trust);
+        self.helm_inputs.extend(releases.iter().flat_map(Declared::paths));
+
+        for base in kustomization.bases() {
+            if base.starts_with(&folder) && !base.starts_with("..") {
+                self.included_subfolders.insert(base);
+            }
+        }
+        if kustomization.object.kind() == "Component" {
+            self.components.insert(folder);
+        }
+    }
 }
 
 impl<'t> Rendered<'t> {
+    /// Reads the kustomizations and charts of `tree`, which lists the folder `top`.
     pub(super) fn of(top: &Path, tree: &'t Tree, trust: &Trust) -> Self {
-        let (mut referred, mut included, mut components) =
-            (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
-        let mut inflated = BTreeSet::new();
-        for kustomization in files::on_all_cores(&tree.kustomizations, |folder| {
-            Kustomization::read(folder, trust.root()).ok().flatten()
-        })
-        .iter()
-        .flatten()
-        {
-            let folder = files::normal(&kustomization.folder);
-            referred.extend(kustomization.references());
-            inflated
-                .extend(of_kustomization(kustomization, trust).iter().flat_map(Declared::paths));
-            included.extend(
-                kustomization
-                    .bases()
-                    .into_iter()
-                    .filter(|base| base.starts_with(&folder) && !base.starts_with("..")),
-            );
-            components.extend((kustomization.object.kind() == "Component").then_some(folder));
+        let kustomize = KustomizeReferences::read(&tree.kustomizations, trust);
+        let mut charts: Vec<&PathBuf> =
+            tree.charts.iter().filter(|chart| is_chart(chart, trust.root())).collect();
+        let all_charts: BTreeSet<PathBuf> =
+            charts.iter().map(|chart| files::normal(chart)).collect();
+
+        let normal_top = files::normal(top);
+        let kustomizations: Vec<PathBuf> =
+            tree.kustomizations.iter().map(|folder| files::normal(folder)).collect();
+        let mut paths_with_inputs = BTreeSet::new();
+        for input in all_charts.iter().chain(&kustomize.referenced).chain(&kustomizations) {
+            if input.starts_with(&normal_top) {
+                paths_with_inputs.extend(input.ancestors().map(Path::to_owned));
+            }
         }
-        let charts = || tree.charts.iter().filter(|chart| is_chart(chart, trust.root()));
-        let all_charts: BTreeSet<PathBuf> = charts().map(|chart| files::normal(chart)).collect();
-        let taken = all_charts
-            .iter()
-            .chain(&referred)
-            .cloned()
-            .chain(tree.kustomizations.iter().map(|folder| files::normal(folder)));
-        let shared = taken
-            .filter(|path| path.starts_with(files::normal(top)))
-            .flat_map(|path| ancestors(&path))
-            .collect();
-        let mut rendered =
-            Self { tree, charts: Vec::new(), all_charts, components, referred, included, shared };
-        rendered.charts = charts()
-            .filter(|chart| {
-                !rendered.is_template(chart) && !inflated.contains(&files::normal(chart))
-            })
-            .collect();
-        rendered
+
+        charts.retain(|chart| {
+            !is_in_chart_subfolder(chart, &all_charts)
+                && !kustomize.helm_inputs.contains(&files::normal(chart))
+        });
+        Self { tree, charts, all_charts, kustomize, paths_with_inputs }
     }
 
-    /// Whether the path is in a folder that a chart reads.
+    /// Whether the path is in a subfolder that a chart reads, such as `templates`.
     pub(super) fn is_template(&self, path: &Path) -> bool {
-        let is_of_a_chart = |folder: &Path| {
-            OF_CHARTS.iter().any(|name| folder.ends_with(name))
-                && folder.parent().is_some_and(|chart| self.all_charts.contains(chart))
-        };
-        files::normal(path).ancestors().skip(1).any(is_of_a_chart)
+        is_in_chart_subfolder(path, &self.all_charts)
     }
 
-    /// Whether a file is read by kustomize or Helm, and not by itself.
+    /// Whether kustomize or Helm reads the file, so that it is not applied by itself.
     pub(super) fn owns(&self, file: &Path) -> bool {
-        let normal = files::normal(file);
-        let is_of_helm = || {
-            let name = file.file_name().unwrap_or_default().to_string_lossy();
-            normal.parent().is_some_and(|folder| self.all_charts.contains(folder))
-                && (name.contains("values") || name.starts_with("Chart."))
-        };
         files::is_kustomization_file(file)
-            || self.referred.contains(&normal)
-            || is_of_helm()
+            || self.kustomize.referenced.contains(&files::normal(file))
+            || self.is_chart_metadata_or_values(file)
             || self.is_template(file)
     }
 
-    /// Whether a folder holds nothing that kustomize or Helm reads.
-    pub(super) fn is_plain(&self, folder: &Path) -> bool {
-        !self.shared.contains(&files::normal(folder))
+    fn is_chart_metadata_or_values(&self, file: &Path) -> bool {
+        let is_in_chart =
+            files::normal(file).parent().is_some_and(|folder| self.all_charts.contains(folder));
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        is_in_chart && (name.contains("values") || name.starts_with("Chart."))
     }
 
-    /// Those that may have a Redis. In `top` itself they are named by their files, because the
-    /// folder stands for all that it holds.
+    /// Whether a folder contains nothing that kustomize or Helm reads.
+    pub(super) fn is_plain(&self, folder: &Path) -> bool {
+        !self.paths_with_inputs.contains(&files::normal(folder))
+    }
+
+    /// Returns the kustomizations, charts and values files of environments that may have a Redis.
+    ///
+    /// A kustomization or chart in `top` itself is named by its file, because the folder stands
+    /// for everything in it.
     pub(super) fn candidates(
         &self,
         top: &Path,
         options: &ChartOptions,
         root: &Root,
     ) -> Vec<Candidate> {
-        let kustomization = |folder: &PathBuf| {
-            let normal = files::normal(folder);
-            let is_base = folder
-                .strip_prefix(top)
-                .unwrap_or(folder)
-                .iter()
-                .any(|name| BASES.iter().any(|base| name == *base));
-            let role = match self.referred.contains(&normal) {
-                true if is_base => Role::Base,
-                true if self.included.contains(&normal) => Role::Part,
-                _ => Role::Own,
-            };
-            let path = files::kustomization_in(folder, root)
-                .filter(|_| folder == top)
-                .unwrap_or_else(|| folder.clone());
-            (!self.components.contains(&normal)
-                && !self.is_template(&path)
-                && may_lead_to_redis(folder, root))
-            .then(|| Candidate { role, ..Candidate::of(Kind::Kustomization, &path) })
-        };
-        let mut all: Vec<Candidate> = files::on_all_cores(&self.tree.kustomizations, kustomization)
-            .into_iter()
-            .flatten()
-            .collect();
+        let kustomizations = files::on_all_cores(&self.tree.kustomizations, |folder| {
+            self.kustomization_candidate(folder, top, root)
+        });
+        let mut candidates: Vec<Candidate> = kustomizations.into_iter().flatten().collect();
+
         for chart in self.charts.iter().copied() {
-            let files = self.files_below(chart);
-            let may_bring_redis = |text: String| {
-                hints_at_redis(&text)
-                    || text.contains("\ndependencies:")
-                    || text.starts_with("dependencies:")
-            };
-            if !chart.join("charts").under(root).is_dir()
-                && !files.iter().any(|file| files::read_text(file, root).is_ok_and(may_bring_redis))
-            {
+            if !self.chart_may_have_redis(chart, root) {
                 continue;
             }
             let is_named_by_file = chart == top || files::kustomization_in(chart, root).is_some();
-            all.push(Candidate::of(
-                Kind::Chart,
-                &if is_named_by_file { chart.join("Chart.yaml") } else { chart.clone() },
-            ));
-            let environments = files.iter().filter(|file| {
-                options.values.is_empty() && chart_of_values(file, root) == Some(chart)
-            });
-            all.extend(environments.map(|file| Candidate::of(Kind::Chart, file)));
+            let path = if is_named_by_file { chart.join("Chart.yaml") } else { chart.clone() };
+            candidates.push(Candidate::of(Kind::Chart, &path));
+
+            if options.values.is_empty() {
+                candidates.extend(self.environment_candidates(chart, root));
+            }
         }
-        all
+        candidates
+    }
+
+    /// Returns `None` for a component, for a part of a chart, and if it cannot have a Redis.
+    fn kustomization_candidate(&self, folder: &Path, top: &Path, root: &Root) -> Option<Candidate> {
+        let path = if folder == top {
+            files::kustomization_in(folder, root).unwrap_or_else(|| folder.to_owned())
+        } else {
+            folder.to_owned()
+        };
+
+        let is_component = self.kustomize.components.contains(&files::normal(folder));
+        if is_component || self.is_template(&path) || !may_lead_to_redis(folder, root) {
+            return None;
+        }
+
+        let role = self.kustomization_role(folder, top);
+        Some(Candidate { role, ..Candidate::of(Kind::Kustomization, &path) })
+    }
+
+    fn kustomization_role(&self, folder: &Path, top: &Path) -> Role {
+        let normal_folder = files::normal(folder);
+        if !self.kustomize.referenced.contains(&normal_folder) {
+            return Role::Own;
+        }
+
+        let below_top = folder.strip_prefix(top).unwrap_or(folder);
+        if below_top.iter().any(|name| BASE_FOLDERS.iter().any(|base| name == *base)) {
+            Role::Base
+        } else if self.kustomize.included_subfolders.contains(&normal_folder) {
+            Role::Part
+        } else {
+            Role::Own
+        }
+    }
+
+    /// Whether the chart hints at a Redis, or has subcharts or dependencies, which may bring one.
+    fn chart_may_have_redis(&self, chart: &Path, root: &Root) -> bool {
+        if chart.join("charts").under(root).is_dir() {
+            return true;
+        }
+        self.files_below(chart)
+            .iter()
+            .filter_map(|file| files::read_text(file, root).ok())
+            .any(|text| hints_at_redis(&text) || declares_dependencies(&text))
+    }
+
+    /// Returns a candidate for each values file of an environment, such as `values-prod.yaml`.
+    fn environment_candidates(&self, chart: &Path, root: &Root) -> Vec<Candidate> {
+        self.files_below(chart)
+            .iter()
+            .filter(|file| chart_of_values(file, root) == Some(chart))
+            .map(|file| Candidate::of(Kind::Chart, file))
+            .collect()
     }
 
     fn files_below(&self, folder: &Path) -> &[PathBuf] {
-        let from =
-            &self.tree.files[self.tree.files.partition_point(|file| file.as_path() < folder)..];
-        &from[..from.partition_point(|file| file.starts_with(folder))]
+        // The files are sorted, so those of one folder are adjacent.
+        let start = self.tree.files.partition_point(|file| file.as_path() < folder);
+        let rest = &self.tree.files[start..];
+        let count = rest.partition_point(|file| file.starts_with(folder));
+        &rest[..count]
     }
 }
 
-fn ancestors(path: &Path) -> Vec<PathBuf> {
-    path.ancestors().map(Path::to_owned).collect()
+/// Whether the path is below one of the [`CHART_SUBFOLDERS`] of any of these charts.
+fn is_in_chart_subfolder(path: &Path, charts: &BTreeSet<PathBuf>) -> bool {
+    files::normal(path).ancestors().skip(1).any(|folder| is_chart_subfolder(folder, charts))
+}
+
+fn is_chart_subfolder(folder: &Path, charts: &BTreeSet<PathBuf>) -> bool {
+    CHART_SUBFOLDERS.iter().any(|name| folder.ends_with(name))
+        && folder.parent().is_some_and(|parent| charts.contains(parent))
+}
+
+fn declares_dependencies(text: &str) -> bool {
+    text.contains("\ndependencies:") || text.starts_with("dependencies:")
 }

@@ -1,44 +1,46 @@
 //! Loads a repaired copy of manifests that do not build, so that one error does not hide all
-//! others. It changes none of the user's files.
+//! others.
+//!
+//! The files are copied to a temporary folder and repaired there; the user's files never change.
+//! Afterwards every location is mapped back, so that findings point at the original files.
 
 use super::{Candidate, Deployment, Kind};
 use crate::{
     base::root::Under as _,
-    manifest::{BuildRepair, Edit, LoadOptions, Place, Roles, object::files},
+    manifest::{
+        BuildRepair, Edit, LoadOptions, ManifestSet, Place, Releases, Roles, object::files,
+    },
 };
 use std::{
-    env, fs, io,
+    env,
+    fs::{self, Permissions},
+    io,
+    os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 use tempfile::TempDir;
 
-/// Each repair costs a build.
-const MOST_REPAIRS: usize = 10;
+/// Each repair costs a build, so their number is limited.
+const MAX_REPAIRS: usize = 10;
 
-/// What is done about a build error whose repair is known.
+/// How to handle a build error that has a known repair.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum OnBuildError {
+    /// Keep the error.
     #[default]
     Stop,
-    /// The caller must report each entry of `Releases::repaired` as an error.
+    /// Load a repaired copy. The caller must report each entry of `Releases::repaired` as an error.
     RepairCopy,
 }
 
 impl Deployment {
-    /// The deployment from a copy, with the places of the originals, if known repairs make it
-    /// build. Otherwise it keeps its error.
+    /// Loads the deployment again from a repaired copy, if known repairs make it build. Otherwise
+    /// returns it unchanged, with its error.
     pub(crate) async fn repaired(self, on_error: OnBuildError, options: &LoadOptions) -> Self {
-        let is_known = || {
-            self.loaded
-                .as_ref()
-                .is_err_and(|error| BuildRepair::of(error, options.root()).is_some())
-        };
-        if on_error == OnBuildError::Stop
-            || !matches!(self.candidate.kind, Kind::Kustomization | Kind::Manifests)
-            || !is_known()
-        {
+        if on_error == OnBuildError::Stop || !self.has_repairable_error(options) {
             return self;
         }
+
         match Box::pin(load_repaired(&self.candidate, options)).await {
             Ok(Some(repaired)) if repaired.concerns_redis() => {
                 Self { name: self.name, candidate: self.candidate, ..repaired }
@@ -50,44 +52,43 @@ impl Deployment {
             }
         }
     }
+
+    fn has_repairable_error(&self, options: &LoadOptions) -> bool {
+        let Err(error) = &self.loaded else { return false };
+        matches!(self.candidate.kind, Kind::Kustomization | Kind::Manifests)
+            && BuildRepair::of(error, options.root()).is_some()
+    }
 }
 
+/// Builds a copy of the candidate, and repairs one error after each failed build. Returns `None`
+/// if that does not lead to a usable deployment.
 async fn load_repaired(
     original: &Candidate,
     options: &LoadOptions,
 ) -> io::Result<Option<Deployment>> {
-    let (mut copy, mut repairs) = (Scratch::of(original, options)?, Vec::new());
-    let candidate = copy.candidate(original);
-    while repairs.len() <= MOST_REPAIRS {
+    let mut copy = ScratchCopy::create(original, options)?;
+    let candidate = copy.copied_candidate(original);
+    let mut repairs = Vec::new();
+
+    while repairs.len() <= MAX_REPAIRS {
         let mut deployment = candidate.load(options).await;
         match &mut deployment.loaded {
-            // Findings about a Helm release render it again, when the copy is gone.
-            Ok((set, releases)) if releases.is_empty() && !repairs.is_empty() => {
-                let of_objects = set
-                    .objects
-                    .iter_mut()
-                    .flat_map(|object| object.places.values_mut().chain([&mut object.place]));
-                let untested = releases
-                    .untested
-                    .iter_mut()
-                    .chain(&mut releases.left_out)
-                    .map(|untested| &mut untested.place);
-                for place in
-                    of_objects.chain(untested).chain(set.remarks.iter_mut().map(|(place, _)| place))
-                {
-                    *place = copy.original_place(place);
+            Ok((set, releases)) => {
+                // Findings about a Helm release render it again, and by then the copy is gone.
+                if !releases.is_empty() || repairs.is_empty() {
+                    return Ok(None);
                 }
+                copy.restore_places(set, releases);
                 releases.repaired = repairs;
                 deployment.roles = Roles::of(set);
                 return Ok(Some(deployment));
             }
-            Ok(_) => break,
             Err(error) => {
-                let Some(repair) = BuildRepair::of(error, options.root()) else { break };
-                let (error, place) =
-                    (copy.original_text(&repair.error), copy.original_place(&repair.place));
+                let Some(repair) = BuildRepair::of(error, options.root()) else { return Ok(None) };
+                let error = copy.with_original_paths(&repair.error);
+                let place = copy.original_place(&repair.place);
                 if !copy.apply(&repair)? {
-                    break;
+                    return Ok(None);
                 }
                 repairs.push(BuildRepair { error, place, ..repair });
             }
@@ -96,100 +97,146 @@ async fn load_repaired(
     Ok(None)
 }
 
-/// Copies of files, under their absolute paths in a temporary folder.
-struct Scratch {
-    root: TempDir,
-    here: PathBuf,
-    /// The user named the originals by an absolute path.
+/// A copy of a candidate's files in a temporary folder. `/a/b.yaml` is copied to `TEMP/a/b.yaml`.
+struct ScratchCopy {
+    temp_dir: TempDir,
+    /// The absolute folder that the paths of the originals are relative to.
+    working_dir: PathBuf,
+    /// Whether the user named the originals by an absolute path.
     is_absolute: bool,
-    /// For each repair its file, the last line before the change, and the number of new lines.
-    insertions: Vec<(PathBuf, u64, u64)>,
+    /// One entry for each applied repair, oldest first.
+    insertions: Vec<LineInsertion>,
 }
 
-impl Scratch {
-    fn of(candidate: &Candidate, options: &LoadOptions) -> io::Result<Self> {
-        let root = tempfile::tempdir_in(env::temp_dir().canonicalize()?)?;
-        // The copies hold Secrets.
-        fs::set_permissions(&root, std::os::unix::fs::PermissionsExt::from_mode(0o700))?;
+/// The lines that one repair added to a copied file.
+struct LineInsertion {
+    file: PathBuf,
+    /// The last line before the change.
+    after_line: u64,
+    added_lines: u64,
+}
+
+impl LineInsertion {
+    /// Returns the number that a line had before the insertion. An added line maps to the last
+    /// line before the change.
+    fn original_line(&self, line: u64) -> u64 {
+        if line <= self.after_line {
+            line
+        } else {
+            line.saturating_sub(self.added_lines).max(self.after_line)
+        }
+    }
+}
+
+impl ScratchCopy {
+    fn create(candidate: &Candidate, options: &LoadOptions) -> io::Result<Self> {
+        let temp_dir = tempfile::tempdir_in(env::temp_dir().canonicalize()?)?;
+        // The copies contain Secrets.
+        fs::set_permissions(&temp_dir, Permissions::from_mode(0o700))?;
         let copy = Self {
-            root,
-            here: options.root().folder()?,
+            temp_dir,
+            working_dir: options.root().folder()?,
             is_absolute: candidate.path().is_absolute(),
             insertions: Vec::new(),
         };
-        for file in candidate
-            .sources(options)
-            .iter()
-            .filter(|path| path.under(options.root()).is_file() && options.trust.is_inside(path))
-        {
-            fs::create_dir_all(copy.path(file).with_file_name(""))?;
-            fs::write(copy.path(file), fs::read(file.under(options.root()))?)?;
+
+        for source in &candidate.sources(options) {
+            let original = source.under(options.root());
+            if original.is_file() && options.trust.is_inside(source) {
+                let target = copy.copied_path(source);
+                fs::create_dir_all(target.with_file_name(""))?;
+                fs::write(target, fs::read(original)?)?;
+            }
         }
         Ok(copy)
     }
 
-    fn path(&self, original: &Path) -> PathBuf {
-        self.root
-            .path()
-            .iter()
-            .chain(files::normal(&self.here.join(original)).iter().skip(1))
-            .collect()
+    fn copied_path(&self, original: &Path) -> PathBuf {
+        let absolute = files::normal(&self.working_dir.join(original));
+        // The first component is the leading `/`.
+        self.temp_dir.path().iter().chain(absolute.iter().skip(1)).collect()
     }
 
-    fn candidate(&self, original: &Candidate) -> Candidate {
-        let mut copy = original.clone();
-        let planned = copy
-            .plan
-            .iter_mut()
-            .flat_map(|plan| [&mut plan.kustomizations, &mut plan.charts, &mut plan.files])
-            .flatten();
-        planned
-            .chain(&mut copy.paths)
-            .chain(&mut copy.with)
-            .for_each(|path| *path = self.path(path));
-        copy
+    /// Returns the same candidate, with all of its paths pointing into the copy.
+    fn copied_candidate(&self, original: &Candidate) -> Candidate {
+        let mut candidate = original.clone();
+        if let Some(plan) = &mut candidate.plan {
+            self.redirect(&mut plan.kustomizations);
+            self.redirect(&mut plan.charts);
+            self.redirect(&mut plan.files);
+        }
+        self.redirect(&mut candidate.paths);
+        self.redirect(&mut candidate.with);
+        candidate
     }
 
-    /// Whether the edits fit. A kustomization can lead out of the copy by an absolute path.
-    fn apply(&mut self, repair: &BuildRepair) -> io::Result<bool> {
-        let file = repair.place.file.canonicalize()?;
-        let old = fs::read_to_string(&file)?;
-        let Some(new) = Edit::apply(&old, &repair.edits).filter(|_| file.starts_with(&self.root))
-        else {
-            return Ok(false);
-        };
-        fs::write(&file, &new)?;
-        let same = old.lines().zip(new.lines()).take_while(|(old, new)| old == new).count();
-        self.insertions.push((
-            file,
-            same as u64,
-            new.lines().count().saturating_sub(old.lines().count()) as u64,
-        ));
-        Ok(true)
-    }
-
-    fn original_place(&self, place: &Place) -> Place {
-        let Ok(file) = place.file.strip_prefix(&self.root).map(|rest| Path::new("/").join(rest))
-        else {
-            return place.clone();
-        };
-        let insertions = self.insertions.iter().rev().filter(|(file, ..)| *file == *place.file);
-        let line = insertions.fold(place.line, |line, (_, after, added)| {
-            line.saturating_sub(*added).max(line.min(*after))
-        });
-        Place {
-            line,
-            column: place.column,
-            ..Place::of_file(if self.is_absolute {
-                file
-            } else {
-                files::relative(&self.here, &file)
-            })
+    fn redirect(&self, paths: &mut [PathBuf]) {
+        for path in paths {
+            *path = self.copied_path(path);
         }
     }
 
-    fn original_text(&self, text: &str) -> String {
-        text.replace(&format!("{}/", self.path(&self.here).display()), "")
-            .replace(&*self.root.path().to_string_lossy(), "")
+    /// Applies a repair to the copy. Returns `false` if its edits do not fit the file, or the file
+    /// is not in the copy.
+    fn apply(&mut self, repair: &BuildRepair) -> io::Result<bool> {
+        let file = repair.place.file.canonicalize()?;
+        let old_text = fs::read_to_string(&file)?;
+        let Some(new_text) = Edit::apply(&old_text, &repair.edits) else { return Ok(false) };
+        // A kustomization can lead out of the copy by an absolute path.
+        if !file.starts_with(&self.temp_dir) {
+            return Ok(false);
+        }
+        fs::write(&file, &new_text)?;
+
+        let line_pairs = old_text.lines().zip(new_text.lines());
+        let unchanged_lines = line_pairs.take_while(|(old, new)| old == new).count();
+        let added_lines = new_text.lines().count().saturating_sub(old_text.lines().count());
+        self.insertions.push(LineInsertion {
+            file,
+            after_line: unchanged_lines as u64,
+            added_lines: added_lines as u64,
+        });
+        Ok(true)
+    }
+
+    /// Makes every location in what was loaded from the copy point at the original files.
+    fn restore_places(&self, set: &mut ManifestSet, releases: &mut Releases) {
+        for object in &mut set.objects {
+            for place in object.places.values_mut() {
+                *place = self.original_place(place);
+            }
+            object.place = self.original_place(&object.place);
+        }
+        for untested in releases.untested.iter_mut().chain(&mut releases.left_out) {
+            untested.place = self.original_place(&untested.place);
+        }
+        for (place, _) in &mut set.remarks {
+            *place = self.original_place(place);
+        }
+    }
+
+    /// Maps a location in the copy to the original file. Any other location is returned as it is.
+    fn original_place(&self, place: &Place) -> Place {
+        let Ok(below_temp_dir) = place.file.strip_prefix(&self.temp_dir) else {
+            return place.clone();
+        };
+        let absolute = Path::new("/").join(below_temp_dir);
+        let file =
+            if self.is_absolute { absolute } else { files::relative(&self.working_dir, &absolute) };
+
+        let mut line = place.line;
+        for insertion in self.insertions.iter().rev() {
+            if insertion.file == *place.file {
+                line = insertion.original_line(line);
+            }
+        }
+        Place { line, column: place.column, ..Place::of_file(file) }
+    }
+
+    /// Replaces the paths of copies in a message by the paths of the originals.
+    fn with_original_paths(&self, message: &str) -> String {
+        let copied_working_dir = format!("{}/", self.copied_path(&self.working_dir).display());
+        let temp_dir = self.temp_dir.path().to_string_lossy();
+        message.replace(&copied_working_dir, "").replace(&*temp_dir, "")
     }
 }

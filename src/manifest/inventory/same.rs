@@ -1,56 +1,89 @@
-//! Decides whether two overlays give the same Redis, so that it runs once.
+//! Merges deployments, such as two overlays, that give the same Redis, so that it is tested once.
 
 use super::{Deployment, Kind};
 use crate::manifest::{
-    Index, Roles, applications::Applications, redis::roles::Redis, render::compose::Development,
+    Index, Roles,
+    applications::{Applications, Use},
+    render::compose::Development,
 };
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
-/// Keeps the first of the deployments that give the same Redis, and names the others in it. Copies
-/// that share no file with it stay: each has its own lines to correct.
-pub(super) fn without_copies(found: Vec<Deployment>) -> Vec<Deployment> {
-    let (mut kept, mut known) = (Vec::<Deployment>::new(), BTreeMap::<_, Vec<usize>>::new());
-    for deployment in found {
-        if let Some(fingerprint) = deployment.fingerprint.clone() {
-            let alike = known.entry((fingerprint, origin(&deployment))).or_default();
-            if let Some(&first) = alike.iter().find(|&&index| stands_for(&kept[index], &deployment))
-            {
-                kept[first].same.push(deployment.candidate);
-                continue;
-            }
-            alike.push(kept.len());
+/// Keeps the first of the deployments that give the same Redis, and lists the others in it.
+///
+/// Copies whose Redis is defined in another file stay, because each has its own lines to correct.
+pub(super) fn without_copies(deployments: Vec<Deployment>) -> Vec<Deployment> {
+    let mut kept: Vec<Deployment> = Vec::new();
+    // The indices in `kept`, by fingerprint and defining file.
+    let mut indices_by_redis: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+
+    for deployment in deployments {
+        let Some(fingerprint) = deployment.fingerprint.clone() else {
+            kept.push(deployment);
+            continue;
+        };
+
+        let key = (fingerprint, defining_file(&deployment));
+        let same_redis = indices_by_redis.entry(key).or_default();
+        let covering =
+            same_redis.iter().copied().find(|&index| covers_findings(&kept[index], &deployment));
+        if let Some(index) = covering {
+            kept[index].same.push(deployment.candidate);
+        } else {
+            same_redis.push(kept.len());
+            kept.push(deployment);
         }
-        kept.push(deployment);
     }
     kept
 }
 
-/// Whether a variant with the same Redis has no finding that the first lacks.
-fn stands_for(first: &Deployment, variant: &Deployment) -> bool {
-    let own = circumstances(variant);
-    own.is_empty() || own == circumstances(first)
+/// Whether `first` has every finding of `variant`, given that both have the same Redis.
+fn covers_findings(first: &Deployment, variant: &Deployment) -> bool {
+    let variant_inputs = finding_inputs(variant);
+    variant_inputs.is_empty() || variant_inputs == finding_inputs(first)
 }
 
-/// What decides the findings of each Redis beside its objects. One for development has only hints,
-/// and is left out.
-fn circumstances(deployment: &Deployment) -> Vec<impl PartialEq + use<>> {
+/// Everything besides its objects that decides the findings of one Redis.
+#[derive(PartialEq)]
+struct FindingInputs {
+    development: Option<Development>,
+    used_as: Option<Use>,
+    needs_data: bool,
+    is_declared_cache: bool,
+    stays_down_after_reboot: bool,
+    has_open_port: bool,
+}
+
+/// Returns the inputs for each Redis of the deployment. A Redis that is named for development gets
+/// only hints, and is left out.
+fn finding_inputs(deployment: &Deployment) -> Vec<FindingInputs> {
     let Ok((set, _)) = &deployment.loaded else { return Vec::new() };
     let index = Index::of(set);
     let roles = Roles::of_index(&index);
     let applications = Applications::of(&index, &roles);
-    let of_redis = |redis: &Redis| {
-        let (object, usage) =
-            (index.get(&redis.server.id.workload)?, applications.usage(redis, None, true));
-        let stays_down = object.runs_unattended() && object.missing_restart_policy().is_some();
-        let needs = (usage.development, usage.kind(), usage.needs_data(), usage.is_written_cache());
-        (usage.development != Some(Development::Named))
-            .then(|| (needs, stays_down, object.open_port().is_some()))
-    };
-    roles.redis.iter().filter_map(of_redis).collect()
+
+    let mut inputs = Vec::new();
+    for redis in &roles.redis {
+        let Some(workload) = index.get(&redis.server.id.workload) else { continue };
+        let usage = applications.usage(redis, None, true);
+        if usage.development == Some(Development::Named) {
+            continue;
+        }
+        inputs.push(FindingInputs {
+            development: usage.development,
+            used_as: usage.kind(),
+            needs_data: usage.needs_data(),
+            is_declared_cache: usage.is_written_cache(),
+            stays_down_after_reboot: workload.runs_unattended()
+                && workload.missing_restart_policy().is_some(),
+            has_open_port: workload.open_port().is_some(),
+        });
+    }
+    inputs
 }
 
-/// The file that defines its first Redis.
-fn origin(deployment: &Deployment) -> Option<Arc<PathBuf>> {
+/// Returns the file that defines the deployment's first Redis. For Compose, that is taken to be
+/// the first file of the project.
+fn defining_file(deployment: &Deployment) -> Option<Arc<PathBuf>> {
     if deployment.candidate.kind == Kind::Compose {
         return deployment.candidate.paths.first().cloned().map(Arc::new);
     }

@@ -1,4 +1,7 @@
-//! Reads a tree once and sorts its files into candidates. It renders nothing.
+//! Reads a directory tree once and sorts its files into candidates.
+//!
+//! A candidate is something that may be a deployment: a kustomization, a chart, a Compose project
+//! or a group of plain manifests. Nothing is rendered here.
 
 use super::{
     Candidate, Kind,
@@ -8,13 +11,13 @@ use super::{
     projects,
     rendered::Rendered,
     unused_values,
-    walk::{Walk, walk},
+    walk::walk,
 };
 use crate::{
     base::root::{Root, Under as _},
     manifest::{
-        LoadOptions, ManifestError, ManifestSet,
-        object::{files, yaml},
+        LoadOptions, ManifestError, ManifestSet, Object,
+        object::{files, files::Tree, yaml},
         redis::concern::is_compose,
         render::{
             compose,
@@ -25,271 +28,389 @@ use crate::{
     },
 };
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, HashSet},
     path::{Path, PathBuf},
 };
 
+/// The candidates below one path, and notes on the files that are not part of any.
 #[derive(Default)]
 pub(super) struct Scan {
     pub(super) candidates: Vec<Candidate>,
-    /// The objects of plain files, so that none is parsed twice.
+    /// The objects of the plain files, kept so that no file is parsed twice.
     pub(super) parsed: BTreeMap<PathBuf, ManifestSet>,
     /// The files that declare a release from another path of the tree, and the folders above them.
     pub(super) declaring: BTreeSet<PathBuf>,
-    /// Why files that have nothing to do with Redis cannot be read.
+    /// The errors of files that cannot be read but have nothing to do with Redis.
     pub(super) skipped: Vec<String>,
-    /// What else was passed over, and why.
+    /// Messages about anything else that was skipped.
     pub(super) remarks: Vec<String>,
-    /// The files that seem to hold values, and that no release, kustomization or chart reads.
+    /// The files that seem to hold Helm values, but that no release, kustomization or chart reads.
     pub(super) values: Vec<PathBuf>,
-    /// The user named the one candidate, so its errors are theirs to see.
+    /// Whether the user named the only candidate. Its errors are then always reported.
     pub(super) is_named: bool,
-    /// How many files, kustomizations, charts and Compose files there are.
-    counts: [usize; 4],
-}
-
-/// What a file turned out to be.
-enum Read {
-    Compose(PathBuf),
-    Plain(File),
-    Other,
+    counts: FileCounts,
 }
 
 impl Scan {
-    /// One path of a command line, or several that are one deployment.
+    /// Scans one path of a command line, or several paths that form one deployment.
     pub(super) fn of_given(
         paths: &[PathBuf],
         options: &LoadOptions,
     ) -> Result<Self, ManifestError> {
         match paths {
             [path] => Self::of(path, true, options),
-            _ => Ok(Self::of_one(Candidate::of_paths(paths, options))),
+            _ => Ok(Self::with_named_candidate(Candidate::of_paths(paths, options))),
         }
     }
 
-    fn of_one(candidate: Candidate) -> Self {
-        Self { candidates: vec![candidate], is_named: true, ..Self::default() }
-    }
-
-    /// With `is_whole`, the folder itself is a candidate if all its objects can be applied
-    /// together.
+    /// Scans the file or folder `top`.
+    ///
+    /// With `allow_whole_folder`, the folder itself becomes a candidate if all of its objects can
+    /// be applied together.
     pub(super) fn of(
         top: &Path,
-        is_whole: bool,
+        allow_whole_folder: bool,
         options: &LoadOptions,
     ) -> Result<Self, ManifestError> {
         let root = options.root();
         if is_one_deployment(top, root) {
-            let mut scan = Self::of_one(Candidate::named(top, options));
-            // Loading the chart reports the files that it needs and cannot read.
-            if top.join("Chart.yaml").under(root).is_file()
-                && let Ok(Walk { tree, .. }) = walk(top, false, root)
-            {
-                scan.values = unused_values::among(
-                    &tree.files,
-                    &Rendered::of(top, &tree, &options.trust),
-                    &BTreeSet::new(),
-                    root,
-                );
-            }
-            return Ok(scan);
+            return Ok(Self::for_single_deployment(top, options));
         }
-        let Walk { tree, ignored, closed } =
-            walk(top, !is_whole || top.join(".git").under(root).exists(), root)?;
-        let rendered = Rendered::of(top, &tree, &options.trust);
-        let read = |path: &PathBuf| {
-            let text = files::read_text(path, root);
-            let declaring = text.as_ref().ok().filter(|text| may_declare(text));
-            let objects = declaring
-                .map(|text| yaml::documents(text, &files::normal(path).into()))
-                .unwrap_or_default();
-            let read = match text {
-                Ok(text)
-                    if is_compose(&text) && !rendered.owns(path) && !is_values_file(path, root)
-                        || compose::is_named_for_compose(path, &text) =>
-                {
-                    if ignored.contains(path) {
-                        Read::Other
-                    } else {
-                        Read::Compose(path.clone())
-                    }
-                }
-                _ if rendered.owns(path) || is_helmfile(path) => Read::Other,
-                text => File::of(path, text, options)
-                    .filter(|file| !ignored.contains(path) || file.is_bystander())
-                    .map_or(Read::Other, Read::Plain),
-            };
-            (read, objects)
+
+        let is_repository_root = !allow_whole_folder || top.join(".git").under(root).exists();
+        let walked = walk(top, is_repository_root, root)?;
+        let tree = &walked.tree;
+        let rendered = Rendered::of(top, tree, &options.trust);
+        let SortedFiles { compose_files, mut plain_files, releases, release_inputs } =
+            SortedFiles::read(top, tree, &walked.ignored, &rendered, options);
+
+        let counts = FileCounts {
+            files: tree.files.len(),
+            kustomizations: tree.kustomizations.len(),
+            charts: rendered.charts.len(),
+            compose_files: compose_files.len(),
         };
-        let (mut projects, mut plain, mut declaring) = (Vec::new(), Vec::new(), Vec::new());
-        for (read, objects) in files::on_all_cores(&tree.files, read) {
-            declaring.push(objects);
-            match read {
-                Read::Compose(path) => projects.push(path),
-                Read::Plain(file) => plain.push(file),
-                Read::Other => {}
-            }
-        }
-        let helmfiles = helmfiles_in(top, &tree.files, root);
-        let releases: Vec<Declared> = declaring
-            .iter()
-            .flat_map(|objects| declared(objects, &[], options))
-            .chain(declared(&[], &helmfiles, options))
-            .collect();
-        // Values for a chart may have any name, and a key `services`.
-        let values =
-            releases.iter().flat_map(Declared::paths).chain(options.charts.values.iter().cloned());
-        let values: BTreeSet<PathBuf> = values.map(|path| files::normal(&path)).collect();
-        projects.retain(|path| !values.contains(&files::normal(path)));
-        plain.extend(helmfiles.iter().map(|path| File::of_helmfile(path, options)));
-        plain.sort_by(|one, other| one.path.cmp(&other.path));
-        let mut scan = Self {
-            counts: [
-                tree.files.len(),
-                tree.kustomizations.len(),
-                rendered.charts.len(),
-                projects.len(),
-            ],
-            ..Self::default()
-        };
-        scan.values = unused_values::among(&tree.files, &rendered, &values, root);
-        let patches = plain
-            .extract_if(.., |file| file.is_patch() && file.has_redis())
-            .map(|file| files::normal(&file.path));
-        scan.remarks.extend(patches.map(|file| {
-            format!(
-                "skipped {}: without a selector it is a patch, and no kustomization lists it",
-                file.display()
-            )
-        }));
-        scan.skipped = plain::remove_unrelated(&mut plain);
+        let mut scan = Self { counts, ..Self::default() };
+        scan.values = unused_values::among(&tree.files, &rendered, &release_inputs, root);
+        scan.skip_unlisted_patches(&mut plain_files);
+        scan.skipped = plain::remove_unrelated(&mut plain_files);
+
         scan.candidates = rendered.candidates(top, &options.charts, root);
-        if !(is_whole && scan.merge(top, &plain, root)?) {
-            // Beside Compose files, the name of the folder stands for those too.
-            let has_own_name = !projects.is_empty() && plain::is_in_one_part(top, &plain);
-            scan.candidates.extend(plain::candidates(
-                top,
-                &plain,
-                &rendered,
-                is_whole && !has_own_name,
-            ));
+        let is_merged = allow_whole_folder && scan.merge_plain_files(top, &plain_files, root)?;
+        if !is_merged {
+            // If there are Compose files, the name of the folder stands for those too.
+            let has_own_name =
+                !compose_files.is_empty() && plain::is_in_one_part(top, &plain_files);
+            let may_use_folder = allow_whole_folder && !has_own_name;
+            scan.candidates.extend(plain::candidates(top, &plain_files, &rendered, may_use_folder));
         }
-        scan.defer(&releases);
-        scan.candidates.extend(projects::candidates(&projects, &options.trust));
-        scan.add_closed(closed, &projects, options);
-        if is_whole
-            && scan.candidates.is_empty()
-            && !options.charts.with.is_empty()
-            && !plain.is_empty()
-        {
-            return Ok(Self::of_one(Candidate::named(top, options)));
+        scan.mark_declared_candidates(&releases);
+        scan.candidates.extend(projects::candidates(&compose_files, &options.trust));
+        scan.add_unreadable_folders(&walked.closed, &compose_files, options);
+
+        // The files of `--with` may have the Redis that the plain files lack.
+        let may_get_redis = !options.charts.with.is_empty() && !plain_files.is_empty();
+        if allow_whole_folder && scan.candidates.is_empty() && may_get_redis {
+            return Ok(Self::with_named_candidate(Candidate::named(top, options)));
         }
-        scan.parsed = plain.into_iter().filter_map(File::into_parsed).collect();
+
+        scan.parsed = plain_files.into_iter().filter_map(File::into_parsed).collect();
         Ok(scan)
     }
 
-    /// A folder that cannot be read may hold a Redis, unless a Compose service mounts it:
-    /// containers write their data as other users.
-    fn add_closed(&mut self, closed: Vec<PathBuf>, projects: &[PathBuf], options: &LoadOptions) {
-        let mounted: Vec<PathBuf> = projects
-            .iter()
-            .filter(|_| !closed.is_empty())
-            .flat_map(|file| compose::mounted_folders(file, &options.trust))
-            .collect();
-        for folder in closed {
-            let normal = files::normal(&folder);
-            if mounted
-                .iter()
-                .any(|mounted| normal.starts_with(mounted) || mounted.starts_with(&normal))
-            {
-                self.remarks.push(format!(
-                    "skipped {}: it cannot be read, and a Compose service mounts it",
-                    normal.display()
-                ));
-            } else {
-                self.candidates.push(Candidate::of(Kind::Manifests, &folder));
-            }
+    fn with_named_candidate(candidate: Candidate) -> Self {
+        Self { candidates: vec![candidate], is_named: true, ..Self::default() }
+    }
+
+    /// Scans a path that is one deployment. Only a chart is searched, for unused values files.
+    fn for_single_deployment(path: &Path, options: &LoadOptions) -> Self {
+        let root = options.root();
+        let mut scan = Self::with_named_candidate(Candidate::named(path, options));
+
+        // Errors are ignored here: loading the chart reports the files that it cannot read.
+        if path.join("Chart.yaml").under(root).is_file()
+            && let Ok(walked) = walk(path, false, root)
+        {
+            let tree = &walked.tree;
+            let rendered = Rendered::of(path, tree, &options.trust);
+            scan.values = unused_values::among(&tree.files, &rendered, &BTreeSet::new(), root);
+        }
+        scan
+    }
+
+    /// Removes the files that only patch a Redis, and adds a remark for each.
+    fn skip_unlisted_patches(&mut self, plain_files: &mut Vec<File>) {
+        for patch in plain_files.extract_if(.., |file| file.is_patch() && file.has_redis()) {
+            self.remarks.push(format!(
+                "skipped {}: without a selector it is a patch, and no kustomization lists it",
+                files::normal(&patch.path).display()
+            ));
         }
     }
 
-    /// Makes one candidate of the only kustomization or chart and the files beside it, unless those
-    /// have a Redis of their own.
-    fn merge(&mut self, top: &Path, plain: &[File], root: &Root) -> Result<bool, ManifestError> {
-        let mut own = self.candidates.iter_mut().filter(|candidate| candidate.role == Role::Own);
-        let (Some(only), None) = (own.next(), own.next()) else { return Ok(false) };
-        let folder = only.path().to_owned();
-        let beside = plain
+    /// Merges the plain files into the only kustomization or chart, so that `top` is one candidate.
+    /// Returns `false`, and changes nothing, if that is not possible or the files have a Redis of
+    /// their own.
+    fn merge_plain_files(
+        &mut self,
+        top: &Path,
+        plain_files: &[File],
+        root: &Root,
+    ) -> Result<bool, ManifestError> {
+        let mut standalone =
+            self.candidates.iter_mut().filter(|candidate| candidate.role == Role::Own);
+        let (Some(candidate), None) = (standalone.next(), standalone.next()) else {
+            return Ok(false);
+        };
+        let folder = candidate.path().to_owned();
+
+        let extra_files: Vec<PathBuf> = plain_files
             .iter()
-            .filter(|file| !file.path.starts_with(&folder) && !plain::is_example(top, &file.path));
-        let beside: Vec<PathBuf> = beside.map(|file| file.path.clone()).collect();
-        let is_left_out =
-            |file: &File| !file.is_bystander() && beside.binary_search(&file.path).is_err();
-        if !folder.under(root).is_dir()
-            || beside.is_empty()
-            || plain.iter().any(|file| file.has_redis() || is_left_out(file))
-        {
+            .filter(|file| !file.path.starts_with(&folder) && !plain::is_example(top, &file.path))
+            .map(|file| file.path.clone())
+            .collect();
+        if !folder.under(root).is_dir() || extra_files.is_empty() {
             return Ok(false);
         }
-        let mut plan = if only.kind == Kind::Chart {
+
+        let would_be_lost =
+            |file: &File| !file.is_bystander() && extra_files.binary_search(&file.path).is_err();
+        if plain_files.iter().any(|file| file.has_redis() || would_be_lost(file)) {
+            return Ok(false);
+        }
+
+        let mut plan = if candidate.kind == Kind::Chart {
             of_chart(&folder, root)?
         } else {
             Plan { kustomizations: vec![folder], ..Plan::default() }
         };
-        plan.files.extend(beside);
-        *only = Candidate { plan: Some(plan), ..Candidate::of(only.kind, top) };
+        plan.files.extend(extra_files);
+        *candidate = Candidate { plan: Some(plan), ..Candidate::of(candidate.kind, top) };
         Ok(true)
     }
 
-    /// Marks the candidates that a release in another place installs.
-    fn defer(&mut self, releases: &[Declared]) {
-        let targets = releases.iter().flat_map(|release| {
-            release.paths().into_iter().map(|path| (path, &release.place.file))
-        });
-        let (targets, files): (BTreeSet<PathBuf>, Vec<_>) =
-            targets.filter(|(path, file)| !file.starts_with(path)).unzip();
-        self.declaring =
-            files.iter().flat_map(|file| file.ancestors()).map(Path::to_owned).collect();
-        let is_target = |path: &Path| !path.as_os_str().is_empty() && targets.contains(path);
-        for candidate in self.candidates.iter_mut().filter(|candidate| candidate.role != Role::Base)
-        {
-            let folder = candidate.folder();
-            if is_target(&folder)
-                || candidate.role == Role::Own
-                    && candidate.kind != Kind::Chart
-                    && folder.ancestors().any(is_target)
-            {
+    /// Marks the candidates that are installed by a release which is declared outside of them.
+    fn mark_declared_candidates(&mut self, releases: &[Declared]) {
+        let mut installed_paths = BTreeSet::new();
+        for release in releases {
+            let declaring_file = &release.place.file;
+            for path in release.paths() {
+                if !declaring_file.starts_with(&path) {
+                    installed_paths.insert(path);
+                    self.declaring.extend(declaring_file.ancestors().map(Path::to_owned));
+                }
+            }
+        }
+
+        for candidate in &mut self.candidates {
+            if candidate.role != Role::Base && is_installed(candidate, &installed_paths) {
                 candidate.role = Role::Declared;
             }
         }
     }
 
-    /// One sentence for a path without a Redis.
-    pub(super) fn without_redis(&self, name: &str) -> String {
-        let counts = self
-            .counts
+    /// Adds a candidate for each unreadable folder, because it may hold a Redis.
+    ///
+    /// A folder that a Compose service mounts only gets a remark: containers write their data as
+    /// other users.
+    fn add_unreadable_folders(
+        &mut self,
+        folders: &[PathBuf],
+        compose_files: &[PathBuf],
+        options: &LoadOptions,
+    ) {
+        if folders.is_empty() {
+            return;
+        }
+        let mounts: Vec<PathBuf> = compose_files
             .iter()
-            .zip(["YAML or JSON file", "kustomization", "chart", "Compose file"])
-            .enumerate();
-        let counts = counts.filter(|(index, (count, _))| *index == 0 || **count > 0);
-        let counts: Vec<String> = counts
-            .map(|(_, (count, what))| {
-                format!("{count} {what}{}", if *count == 1 { "" } else { "s" })
-            })
+            .flat_map(|file| compose::mounted_folders(file, &options.trust))
             .collect();
-        let looked = if self.is_named {
+
+        for folder in folders {
+            let path = files::normal(folder);
+            if mounts.iter().any(|mount| path.starts_with(mount) || mount.starts_with(&path)) {
+                self.remarks.push(format!(
+                    "skipped {}: it cannot be read, and a Compose service mounts it",
+                    path.display()
+                ));
+            } else {
+                self.candidates.push(Candidate::of(Kind::Manifests, folder));
+            }
+        }
+    }
+
+    /// Returns the message for a path that has no Redis: what was searched and what was skipped.
+    pub(super) fn without_redis(&self, name: &str) -> String {
+        let searched = if self.is_named {
             "none of its containers runs one".to_owned()
         } else {
-            format!("looked at {}", counts.join(", "))
+            format!("looked at {}", self.counts.describe())
         };
-        let unread = match self.skipped.as_slice() {
-            [] => String::new(),
-            [first, ..] => format!(
+        let unreadable = match self.skipped.first() {
+            None => String::new(),
+            Some(first) => format!(
                 "; {} could not be read, such as {}",
                 self.skipped.len(),
                 first.lines().next().unwrap_or_default()
             ),
         };
         let remark = self.remarks.first().map(|first| format!("; {first}")).unwrap_or_default();
-        format!("no Redis in {name}: {looked}{unread}{remark}")
+        format!("no Redis in {name}: {searched}{unreadable}{remark}")
     }
+}
+
+/// Whether a release installs the candidate itself or, for a standalone candidate that is not a
+/// chart, a folder above it.
+fn is_installed(candidate: &Candidate, installed_paths: &BTreeSet<PathBuf>) -> bool {
+    let is_listed = |path: &Path| !path.as_os_str().is_empty() && installed_paths.contains(path);
+    let folder = candidate.folder();
+
+    if candidate.role == Role::Own && candidate.kind != Kind::Chart {
+        folder.ancestors().any(is_listed)
+    } else {
+        is_listed(&folder)
+    }
+}
+
+#[derive(Default)]
+struct FileCounts {
+    files: usize,
+    kustomizations: usize,
+    charts: usize,
+    compose_files: usize,
+}
+
+impl FileCounts {
+    /// Returns a text such as `3 YAML or JSON files, 1 chart`.
+    fn describe(&self) -> String {
+        let mut parts = vec![count_with_noun(self.files, "YAML or JSON file")];
+        let optional_parts = [
+            (self.kustomizations, "kustomization"),
+            (self.charts, "chart"),
+            (self.compose_files, "Compose file"),
+        ];
+        for (count, noun) in optional_parts {
+            if count > 0 {
+                parts.push(count_with_noun(count, noun));
+            }
+        }
+        parts.join(", ")
+    }
+}
+
+fn count_with_noun(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// The files of a tree, sorted by how they are deployed.
+struct SortedFiles {
+    compose_files: Vec<PathBuf>,
+    /// The plain manifests and the helmfiles, sorted by path.
+    plain_files: Vec<File>,
+    /// The releases that any of the files declares.
+    releases: Vec<Declared>,
+    /// The normalized paths that those releases read, and the files of `--values`.
+    release_inputs: BTreeSet<PathBuf>,
+}
+
+impl SortedFiles {
+    /// Reads all files of `tree`. `ignored` has the files that git ignores.
+    fn read(
+        top: &Path,
+        tree: &Tree,
+        ignored: &HashSet<PathBuf>,
+        rendered: &Rendered<'_>,
+        options: &LoadOptions,
+    ) -> Self {
+        let scanned_files = files::on_all_cores(&tree.files, |path| {
+            ScannedFile::read(path, ignored, rendered, options)
+        });
+        let helmfiles = helmfiles_in(top, &tree.files, options.root());
+
+        let mut compose_files = Vec::new();
+        let mut plain_files = Vec::new();
+        let mut releases = Vec::new();
+        for scanned in scanned_files {
+            releases.extend(declared(&scanned.declarations, &[], options));
+            match scanned.class {
+                FileClass::Compose(path) => compose_files.push(path),
+                FileClass::Plain(file) => plain_files.push(file),
+                FileClass::Other => {}
+            }
+        }
+        releases.extend(declared(&[], &helmfiles, options));
+
+        // A values file may have any name and a key `services`, so it can look like a Compose file.
+        let release_inputs: BTreeSet<PathBuf> = releases
+            .iter()
+            .flat_map(Declared::paths)
+            .chain(options.charts.values.iter().cloned())
+            .map(|path| files::normal(&path))
+            .collect();
+        compose_files.retain(|path| !release_inputs.contains(&files::normal(path)));
+
+        plain_files.extend(helmfiles.iter().map(|path| File::of_helmfile(path, options)));
+        plain_files.sort_by(|left, right| left.path.cmp(&right.path));
+        Self { compose_files, plain_files, releases, release_inputs }
+    }
+}
+
+struct ScannedFile {
+    class: FileClass,
+    /// The documents of the file if it may declare a release, otherwise empty.
+    declarations: Vec<Object>,
+}
+
+impl ScannedFile {
+    fn read(
+        path: &Path,
+        ignored: &HashSet<PathBuf>,
+        rendered: &Rendered<'_>,
+        options: &LoadOptions,
+    ) -> Self {
+        let text = files::read_text(path, options.root());
+        let declarations = match &text {
+            Ok(text) if may_declare(text) => yaml::documents(text, &files::normal(path).into()),
+            _ => Vec::new(),
+        };
+        let class = classify(path, text, ignored.contains(path), rendered, options);
+        Self { class, declarations }
+    }
+}
+
+enum FileClass {
+    Compose(PathBuf),
+    Plain(File),
+    /// Not a manifest, ignored by git, or read by kustomize, Helm or helmfile.
+    Other,
+}
+
+fn classify(
+    path: &Path,
+    text: Result<String, ManifestError>,
+    is_ignored: bool,
+    rendered: &Rendered<'_>,
+    options: &LoadOptions,
+) -> FileClass {
+    if let Ok(text) = &text
+        && is_compose_file(path, text, rendered, options.root())
+    {
+        return if is_ignored { FileClass::Other } else { FileClass::Compose(path.to_owned()) };
+    }
+    if rendered.owns(path) || is_helmfile(path) {
+        return FileClass::Other;
+    }
+
+    // An ignored file is no deployment itself, but it may add objects to one.
+    match File::of(path, text, options) {
+        Some(file) if !is_ignored || file.is_bystander() => FileClass::Plain(file),
+        _ => FileClass::Other,
+    }
+}
+
+fn is_compose_file(path: &Path, text: &str, rendered: &Rendered<'_>, root: &Root) -> bool {
+    let is_compose_by_content =
+        is_compose(text) && !rendered.owns(path) && !is_values_file(path, root);
+    is_compose_by_content || compose::is_named_for_compose(path, text)
 }

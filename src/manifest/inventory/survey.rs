@@ -1,5 +1,6 @@
-//! The candidates of one version of a repository, of which `gate` loads only those that a change
-//! can touch.
+//! Lists the candidates of one version of a repository without loading them.
+//!
+//! `gate` uses the list to load only the candidates that a change can affect.
 
 use super::{
     Candidate, Deployment, Kind, OnBuildError, candidate::Role, load_all, named, scan::Scan,
@@ -22,15 +23,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The candidates of one version of a repository.
 #[derive(Default)]
 pub(crate) struct Survey {
-    /// By their paths. The only one of a path that the user gave has that path's name.
+    /// The candidates by name. The name is the candidate's path, or the path that the user gave if
+    /// that has only one candidate.
     pub(crate) candidates: BTreeMap<String, Candidate>,
-    declaring: BTreeSet<PathBuf>,
+    /// The files that declare a release from another path, and the folders above them.
+    declaring_paths: BTreeSet<PathBuf>,
 }
 
 impl Survey {
-    /// Adds the wanted candidates below the root.
+    /// Adds the wanted candidates of the whole repository.
     pub(crate) fn add_repository(
         &mut self,
         options: &LoadOptions,
@@ -38,12 +42,12 @@ impl Survey {
     ) -> Result<(), ManifestError> {
         let mut scan = Scan::of(Path::new("."), false, options)?;
         scan.candidates.retain(is_wanted);
-        self.add(scan);
+        self.add_scan(scan);
         Ok(())
     }
 
-    /// Adds those at the paths of a command line. Paths that are one deployment come under the last
-    /// one.
+    /// Adds the candidates at the paths of a command line. Several paths that form one deployment
+    /// are named after the last of them.
     pub(crate) fn add_paths(
         &mut self,
         paths: &[PathBuf],
@@ -53,105 +57,121 @@ impl Survey {
             let mut scan = Scan::of_given(&group, options)?;
             scan.candidates
                 .retain(|candidate| matches!(candidate.role, Role::Own | Role::Declared));
-            if let ([sole], Some(path)) = (scan.candidates.as_mut_slice(), group.last()) {
-                let overriding =
-                    compose::override_of(path, options.root()).filter(|_| sole.paths.len() == 1);
-                sole.has_default_override |= overriding.is_some();
-                sole.paths.extend(overriding);
-                self.candidates.insert(path.display().to_string(), sole.clone());
+
+            if let [candidate] = scan.candidates.as_slice()
+                && let Some(path) = group.last()
+            {
+                self.add_only_candidate(path, candidate.clone(), options.root());
             } else {
-                self.add(scan);
+                self.add_scan(scan);
             }
         }
         Ok(())
     }
 
-    fn add(&mut self, mut scan: Scan) {
-        self.declaring.append(&mut scan.declaring);
-        self.candidates.extend(
-            scan.candidates
-                .into_iter()
-                .map(|candidate| (candidate.path().display().to_string(), candidate)),
-        );
+    /// Adds the only candidate at `path` under that name. A single Compose file gets the override
+    /// file that Docker Compose would add by default.
+    fn add_only_candidate(&mut self, path: &Path, mut candidate: Candidate, root: &Root) {
+        if let Some(override_file) = compose::override_of(path, root)
+            && candidate.paths.len() == 1
+        {
+            candidate.has_default_override = true;
+            candidate.paths.push(override_file);
+        }
+        self.candidates.insert(path.display().to_string(), candidate);
     }
 
-    /// Loads the candidates with these names, except those that another of them applies.
+    fn add_scan(&mut self, scan: Scan) {
+        self.declaring_paths.extend(scan.declaring);
+        for candidate in scan.candidates {
+            self.candidates.insert(candidate.path().display().to_string(), candidate);
+        }
+    }
+
+    /// Loads the candidates with these names, except those that another one of them applies.
     pub(crate) async fn load(
         &self,
         names: &BTreeSet<String>,
         options: &LoadOptions,
     ) -> Vec<Deployment> {
-        let wanted = || self.candidates.iter().filter(|(name, _)| names.contains(*name));
         let mut scan = Scan::default();
-        (scan.candidates, scan.declaring) =
-            (wanted().map(|(_, candidate)| candidate.clone()).collect(), self.declaring.clone());
-        let names: BTreeMap<&Path, &String> =
-            wanted().map(|(name, candidate)| (candidate.path(), name)).collect();
-        let found = without_bare_charts(
-            load_all(&mut scan, OnBuildError::Stop, true, options).await,
-            options.root(),
-        );
-        found
-            .into_iter()
-            .map(|one| Deployment { name: names[one.candidate.path()].clone(), ..one })
-            .collect()
+        let mut names_by_path: BTreeMap<&Path, &String> = BTreeMap::new();
+        for (name, candidate) in &self.candidates {
+            if names.contains(name) {
+                scan.candidates.push(candidate.clone());
+                names_by_path.insert(candidate.path(), name);
+            }
+        }
+        scan.declaring.clone_from(&self.declaring_paths);
+
+        let loaded = load_all(&mut scan, OnBuildError::Stop, true, options).await;
+        let mut deployments = without_bare_charts(loaded, options.root());
+        for deployment in &mut deployments {
+            let name = names_by_path[deployment.candidate.path()].clone();
+            deployment.name = name;
+        }
+        deployments
     }
 
-    /// Every chart below the root, with or without a Redis.
+    /// Returns every chart of the repository, with or without a Redis.
     pub(crate) fn charts(root: &Root) -> Result<Vec<PathBuf>, ManifestError> {
-        Ok(walk(Path::new("."), true, root)?
-            .tree
-            .charts
-            .iter()
-            .map(|chart| files::normal(chart))
-            .collect())
+        let tree = walk(Path::new("."), true, root)?.tree;
+        Ok(tree.charts.iter().map(|chart| files::normal(chart)).collect())
     }
 }
 
 impl Candidate {
-    /// Whether nothing else in the tree applies it.
+    /// Whether nothing else in the tree applies this candidate.
     pub(crate) fn stands_alone(&self) -> bool {
         self.role == Role::Own
     }
 
-    /// The paths at which loading begins.
+    /// Returns the paths at which loading begins.
     pub(crate) fn roots(&self, options: &LoadOptions) -> Vec<PathBuf> {
-        match (&self.plan, self.kind) {
-            (Some(plan), _) => [&plan.files[..], &plan.kustomizations, &plan.charts].concat(),
-            (None, Kind::Compose) => self.sources(options).into_iter().collect(),
-            (None, _) => {
-                self.chart_of_values(options.root()).into_iter().chain([self.folder()]).collect()
-            }
+        if let Some(plan) = &self.plan {
+            return [&plan.files[..], &plan.kustomizations, &plan.charts].concat();
+        }
+        if self.kind == Kind::Compose {
+            return self.sources(options).into_iter().collect();
+        }
+        match self.chart_of_values(options.root()) {
+            Some(chart) => vec![chart, self.folder()],
+            None => vec![self.folder()],
         }
     }
 
-    /// The chart, if it is one with its default values.
+    /// Returns the chart's folder, if this candidate is a chart with its default values.
     pub(crate) fn bare_chart(&self, options: &LoadOptions) -> Option<PathBuf> {
-        let mut folders = self
-            .roots(options)
-            .into_iter()
-            .filter(|folder| folder.join("Chart.yaml").under(options.root()).is_file());
-        folders
-            .next()
-            .filter(|_| self.kind == Kind::Chart && self.chart_of_values(options.root()).is_none())
+        let root = options.root();
+        if self.kind != Kind::Chart || self.chart_of_values(root).is_some() {
+            return None;
+        }
+        self.roots(options).into_iter().find(|path| path.join("Chart.yaml").under(root).is_file())
     }
 
-    /// Whether a part of it is in another repository, so that its files cannot show that it has no
-    /// Redis.
+    /// Whether a part of the candidate is in another repository. Its own files then cannot show
+    /// that it has no Redis.
     pub(crate) fn has_remote_part(&self, options: &LoadOptions) -> bool {
+        let root = options.root();
         self.roots(options).iter().any(|folder| {
-            let about = files::read_text(&folder.join("Chart.yaml"), options.root())
-                .ok()
-                .and_then(|text| yaml::embedded(&text))
-                .unwrap_or_default();
-            let is_remote =
-                |repository: &str| !repository.is_empty() && !repository.starts_with("file://");
-            list(&about, "/dependencies")
-                .iter()
-                .any(|dependency| is_remote(text(dependency, "/repository")))
-                || Kustomization::read_all(folder, options.root()).iter().flatten().any(|one| {
-                    one.remote_base().is_some() || one.object.at("/helmCharts").is_some()
-                })
+            chart_has_remote_dependency(folder, root) || kustomization_has_remote_part(folder, root)
         })
     }
+}
+
+fn chart_has_remote_dependency(folder: &Path, root: &Root) -> bool {
+    let Ok(chart_yaml) = files::read_text(&folder.join("Chart.yaml"), root) else { return false };
+    let metadata = yaml::embedded(&chart_yaml).unwrap_or_default();
+    list(&metadata, "/dependencies")
+        .iter()
+        .map(|dependency| text(dependency, "/repository"))
+        .any(|repository| !repository.is_empty() && !repository.starts_with("file://"))
+}
+
+/// Whether the kustomization, or one that it builds on, has a remote base or `helmCharts`.
+fn kustomization_has_remote_part(folder: &Path, root: &Root) -> bool {
+    let Ok(kustomizations) = Kustomization::read_all(folder, root) else { return false };
+    kustomizations.iter().any(|kustomization| {
+        kustomization.remote_base().is_some() || kustomization.object.at("/helmCharts").is_some()
+    })
 }

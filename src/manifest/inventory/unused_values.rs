@@ -1,5 +1,6 @@
-//! Names the values for a chart that are no environment of it, such as its examples. They are not
-//! tested unless the user gives them.
+//! Finds Helm values files that are not an environment of a chart, such as its examples.
+//!
+//! Such a file is only tested if the user passes it with `--values`, so a remark points that out.
 
 use super::rendered::Rendered;
 use crate::{
@@ -15,50 +16,68 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The files that may be such values. `used` has those of declared releases.
+/// Returns the normalized paths of the files that look like values, but that nothing reads.
+/// `release_inputs` has the files that declared releases read.
 pub(super) fn among(
-    all: &[PathBuf],
+    paths: &[PathBuf],
     rendered: &Rendered<'_>,
-    used: &BTreeSet<PathBuf>,
+    release_inputs: &BTreeSet<PathBuf>,
     root: &Root,
 ) -> Vec<PathBuf> {
-    let is_example =
-        |file: &Path| file.ancestors().skip(1).take(2).any(|folder| folder.ends_with("examples"));
-    let named = all
+    if rendered.charts.is_empty() {
+        return Vec::new();
+    }
+    paths
         .iter()
-        .filter(|_| !rendered.charts.is_empty())
-        .filter(|file| is_example(file) || is_values_file(file, root));
-    let unread = named.filter(|file| {
-        files::is_manifest_name(file)
-            && !rendered.owns(file)
-            && chart_of_values(file, root).is_none()
-    });
-    unread.map(|file| files::normal(file)).filter(|file| !used.contains(file)).collect()
+        .filter(|file| looks_like_values(file, root))
+        .filter(|file| !rendered.owns(file) && chart_of_values(file, root).is_none())
+        .map(|file| files::normal(file))
+        .filter(|file| !release_inputs.contains(file))
+        .collect()
 }
 
-/// One remark on those that have the keys of one of these charts. It names one for production, if
-/// there is any.
+fn looks_like_values(file: &Path, root: &Root) -> bool {
+    let is_example = file.ancestors().skip(1).take(2).any(|folder| folder.ends_with("examples"));
+    (is_example || is_values_file(file, root)) && files::is_manifest_name(file)
+}
+
+/// Returns one remark about the unused files that fit any of these charts, or `None` if none fits.
+/// The remark names a file for production, if there is one.
 pub(super) fn remark(charts: &[PathBuf], unused: &[PathBuf], root: &Root) -> Option<String> {
-    let read = |file: &Path| {
-        files::read_text(file, root).ok().and_then(|text| yaml::embedded(&text)).unwrap_or_default()
+    if charts.is_empty() || unused.is_empty() {
+        return None;
+    }
+    let chart_defaults: Vec<Value> =
+        charts.iter().map(|chart| read_values(&chart.join("values.yaml"), root)).collect();
+
+    let mut fitting: Vec<&PathBuf> = Vec::new();
+    for file in unused {
+        let values = read_values(file, root);
+        if chart_defaults.iter().any(|defaults| fits_chart(&values, defaults)) {
+            fitting.push(file);
+        }
+    }
+
+    let for_production = fitting.iter().find(|file| file.to_string_lossy().contains("prod"));
+    let example = for_production.or(fitting.first())?.display();
+    let more = match fitting.len() - 1 {
+        0 => String::new(),
+        others => format!(" and {others} more"),
     };
-    let defaults: Vec<Value> = charts
-        .iter()
-        .filter(|_| !unused.is_empty())
-        .map(|chart| read(&chart.join("values.yaml")))
-        .collect();
-    let fits = |file: &&PathBuf| {
-        let values = read(file);
-        let keys = map(&values, "");
-        defaults.iter().any(|defaults| {
-            keys.keys().filter(|key| defaults.get(key).is_some()).count() * 2 > keys.len()
-        })
-    };
-    let all: Vec<&PathBuf> = unused.iter().filter(|_| !defaults.is_empty()).filter(fits).collect();
-    let first = all.iter().min_by_key(|file| !file.to_string_lossy().contains("prod"))?.display();
-    let more = if all.len() > 1 { format!(" and {} more", all.len() - 1) } else { String::new() };
     Some(format!(
-        "a chart's default values were tested in the place of {first}{more}; to test such a file, \
-         add --values {first}"
+        "a chart's default values were tested in the place of {example}{more}; to test such a \
+         file, add --values {example}"
     ))
+}
+
+/// Whether more than half of the top-level keys of `values` are among a chart's default values.
+fn fits_chart(values: &Value, chart_defaults: &Value) -> bool {
+    let fields = map(values, "");
+    let known_keys = fields.keys().filter(|key| chart_defaults.get(key).is_some()).count();
+    known_keys * 2 > fields.len()
+}
+
+/// Returns null if the file cannot be read or is not YAML.
+fn read_values(file: &Path, root: &Root) -> Value {
+    files::read_text(file, root).ok().and_then(|text| yaml::embedded(&text)).unwrap_or_default()
 }

@@ -17,9 +17,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Folders with other people's code, with input for tests, or with manifests that are no longer
-/// deployed.
-const FOREIGN: [&str; 11] = [
+/// Folders with third-party code, with test input, or with manifests that are no longer deployed.
+const EXCLUDED_FOLDERS: [&str; 11] = [
     "node_modules",
     "site-packages",
     "testdata",
@@ -33,45 +32,66 @@ const FOREIGN: [&str; 11] = [
     ".history",
 ];
 
-/// Whether a file is in one of those folders.
+/// Whether a file is below one of the [`EXCLUDED_FOLDERS`].
 pub(crate) fn is_foreign(file: &Path) -> bool {
-    file.iter().any(|name| FOREIGN.iter().any(|foreign| name == *foreign))
+    file.iter().any(|name| EXCLUDED_FOLDERS.iter().any(|excluded| name == *excluded))
 }
 
-/// The Markdown files of a repository, without those that git ignores.
+/// Returns the Markdown files of a repository, except those that git ignores.
 pub(crate) fn markdown_files(top: &Path) -> Result<Vec<PathBuf>, ManifestError> {
     let Walk { tree, ignored, .. } = walk(top, true, Root::CURRENT)?;
     Ok(tree.documents.into_iter().filter(|file| !ignored.contains(file)).collect())
 }
 
+/// The result of [`walk`].
 pub(super) struct Walk {
     pub(super) tree: Tree,
-    /// The files that git ignores.
+    /// The paths that git ignores. Ignored files are still listed in `tree`.
     pub(super) ignored: HashSet<PathBuf>,
-    /// The folders that this user cannot read.
+    /// The folders that the current user cannot read.
     pub(super) closed: Vec<PathBuf>,
 }
 
-/// Ignored folders are not entered; hidden ones only in the root of a repository.
-pub(super) fn walk(top: &Path, is_root: bool, root: &Root) -> Result<Walk, ManifestError> {
-    let (ignored, closed) = (git::ignored_below(top, root), RefCell::new(Vec::new()));
+/// Lists the files below `top`. Folders that git ignores are not entered, and hidden folders only
+/// if `top` is the root of a repository.
+pub(super) fn walk(
+    top: &Path,
+    is_repository_root: bool,
+    root: &Root,
+) -> Result<Walk, ManifestError> {
+    let ignored = git::ignored_below(top, root);
+    let unreadable = RefCell::new(Vec::new());
+
     let tree = files::walk_into(top, root, |path, is_folder| {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
         if !is_folder {
-            // A link to a Redis that is not there is an error.
-            return !is_of_tools(&name) && (mentions_redis(&name) || path.under(root).exists());
+            return is_wanted_file(path, root);
         }
-        let is_closed = || {
-            path.under(root)
-                .read_dir()
-                .inspect_err(|_| closed.borrow_mut().push(path.to_owned()))
-                .is_err()
-        };
-        !(is_of_tools(&name)
-            || FOREIGN.contains(&&*name)
-            || name.starts_with('.') && !is_root
-            || ignored.contains(path)
-            || is_closed())
+        if is_skipped_folder(path, is_repository_root) || ignored.contains(path) {
+            return false;
+        }
+        let is_readable = path.under(root).read_dir().is_ok();
+        if !is_readable {
+            unreadable.borrow_mut().push(path.to_owned());
+        }
+        is_readable
     })?;
-    Ok(Walk { tree, ignored, closed: closed.into_inner() })
+
+    Ok(Walk { tree, ignored, closed: unreadable.into_inner() })
+}
+
+fn is_wanted_file(file: &Path, root: &Root) -> bool {
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    if is_of_tools(&name) {
+        return false;
+    }
+    // A broken link is skipped, unless its name mentions Redis. Then it must be an error.
+    mentions_redis(&name) || file.under(root).exists()
+}
+
+fn is_skipped_folder(folder: &Path, enter_hidden: bool) -> bool {
+    let name = folder.file_name().unwrap_or_default().to_string_lossy();
+    if name.starts_with('.') && !enter_hidden {
+        return true;
+    }
+    is_of_tools(&name) || EXCLUDED_FOLDERS.contains(&&*name)
 }

@@ -1,5 +1,6 @@
-//! Fills in what the API server fills in, as far as controllers, `kubectl get` or a step would look
-//! at it.
+//! Fills in the default values that the Kubernetes API server adds to an object.
+//!
+//! Only the fields that a controller, `kubectl get` or a step reads are covered.
 
 use super::{
     json::{has, list, map, number, text},
@@ -8,42 +9,31 @@ use super::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 
-/// Fills in the defaults of an object of any served kind.
+/// Fills in the defaults for the object's kind. An object of an unknown kind stays as it is.
 pub(crate) fn fill(object: &mut Value) {
     match text(object, "/kind") {
-        "Pod" => {
-            pod(object, "/spec");
-            default(object, "/spec/enableServiceLinks", json!(true));
-            request_the_limits(object);
-            if number(object, "/spec/terminationGracePeriodSeconds")
-                .is_some_and(|seconds| seconds < 0)
-            {
-                set(object, "/spec/terminationGracePeriodSeconds", json!(1));
-            }
-        }
-        "Deployment" => deployment(object),
-        "ReplicaSet" => workload(object, json!({ "replicas": 1 })),
-        "StatefulSet" => stateful_set(object),
-        "DaemonSet" => daemon_set(object),
-        "Job" => job(object),
-        "CronJob" => pod(object, "/spec/jobTemplate/spec/template/spec"),
-        "Service" => service(object),
+        "Pod" => fill_pod(object),
+        "Deployment" => fill_deployment(object),
+        "ReplicaSet" => fill_workload(object, json!({ "replicas": 1 })),
+        "StatefulSet" => fill_stateful_set(object),
+        "DaemonSet" => fill_daemon_set(object),
+        "Job" => fill_job(object),
+        "CronJob" => fill_pod_spec(object, "/spec/jobTemplate/spec/template/spec"),
+        "Service" => fill_service(object),
         "PersistentVolumeClaim" => {
-            claim(object);
+            fill_claim_or_volume(object);
             default(object, "/metadata/finalizers", json!(["kubernetes.io/pvc-protection"]));
         }
         "PersistentVolume" => {
             default(object, "/spec/persistentVolumeReclaimPolicy", json!("Retain"));
-            claim(object);
+            fill_claim_or_volume(object);
         }
         "StorageClass" => {
-            complete(
-                object,
-                json!({ "reclaimPolicy": "Delete", "volumeBindingMode": "Immediate" }),
-            );
+            let defaults = json!({ "reclaimPolicy": "Delete", "volumeBindingMode": "Immediate" });
+            complete(object, defaults);
         }
-        "Secret" => secret(object),
-        "NetworkPolicy" => network_policy(object),
+        "Secret" => fill_secret(object),
+        "NetworkPolicy" => fill_network_policy(object),
         "Namespace" => {
             default(object, "/status/phase", json!("Active"));
             let name = object["metadata"]["name"].clone();
@@ -53,200 +43,258 @@ pub(crate) fn fill(object: &mut Value) {
     }
 }
 
-fn network_policy(object: &mut Value) {
-    let types = if list(object, "/spec/egress").is_empty() {
+fn fill_network_policy(policy: &mut Value) {
+    let policy_types = if list(policy, "/spec/egress").is_empty() {
         json!(["Ingress"])
     } else {
         json!(["Ingress", "Egress"])
     };
-    default(object, "/spec/policyTypes", types);
-    for direction in ["/spec/ingress", "/spec/egress"] {
-        let rules =
-            object.pointer_mut(direction).and_then(Value::as_array_mut).into_iter().flatten();
-        let ports = rules.filter_map(|rule| rule.get_mut("ports")?.as_array_mut()).flatten();
-        ports.for_each(|port| default(port, "/protocol", json!("TCP")));
+    default(policy, "/spec/policyTypes", policy_types);
+
+    for rules in ["/spec/ingress", "/spec/egress"] {
+        for rule in items_mut(policy.pointer_mut(rules)) {
+            for port in items_mut(rule.get_mut("ports")) {
+                default(port, "/protocol", json!("TCP"));
+            }
+        }
     }
 }
 
-/// What an object with a template of pods has in its own spec, and what each of its pods has.
-fn workload(object: &mut Value, spec: Value) {
-    complete(entry(object, "spec"), spec);
-    pod(object, "/spec/template/spec");
+/// Fills in `spec_defaults` in the workload's own spec, and the defaults of its pod template.
+fn fill_workload(workload: &mut Value, spec_defaults: Value) {
+    complete(entry(workload, "spec"), spec_defaults);
+    fill_pod_spec(workload, "/spec/template/spec");
 }
 
-fn deployment(object: &mut Value) {
+fn fill_deployment(object: &mut Value) {
     complete(object, json!({ "spec": { "replicas": 1, "strategy": { "type": "RollingUpdate" } } }));
     if object["spec"]["strategy"]["type"] == "RollingUpdate" {
-        let quarter = json!({ "maxSurge": "25%", "maxUnavailable": "25%" });
-        complete(object, json!({ "spec": { "strategy": { "rollingUpdate": quarter } } }));
+        let limits = json!({ "maxSurge": "25%", "maxUnavailable": "25%" });
+        complete(object, json!({ "spec": { "strategy": { "rollingUpdate": limits } } }));
     }
-    workload(object, json!({ "revisionHistoryLimit": 10, "progressDeadlineSeconds": 600 }));
+    fill_workload(object, json!({ "revisionHistoryLimit": 10, "progressDeadlineSeconds": 600 }));
 }
 
-fn daemon_set(object: &mut Value) {
-    workload(
-        object,
-        json!({ "revisionHistoryLimit": 10, "updateStrategy": { "type": "RollingUpdate" } }),
-    );
+fn fill_daemon_set(object: &mut Value) {
+    let spec = json!({ "revisionHistoryLimit": 10, "updateStrategy": { "type": "RollingUpdate" } });
+    fill_workload(object, spec);
+
     if object["spec"]["updateStrategy"]["type"] == "RollingUpdate" {
-        complete(
-            &mut object["spec"]["updateStrategy"],
-            json!({ "rollingUpdate": { "maxUnavailable": 1, "maxSurge": 0 } }),
-        );
+        let strategy = json!({ "rollingUpdate": { "maxUnavailable": 1, "maxSurge": 0 } });
+        complete(&mut object["spec"]["updateStrategy"], strategy);
     }
 }
 
-fn job(object: &mut Value) {
-    if !has(object, "/spec/parallelism") {
-        default(object, "/spec/completions", json!(1));
+fn fill_job(job: &mut Value) {
+    if !has(job, "/spec/parallelism") {
+        default(job, "/spec/completions", json!(1));
     }
-    if let Some(labels) = object.pointer("/spec/template/metadata/labels").cloned() {
-        default(object, "/metadata/labels", labels);
+    if let Some(labels) = job.pointer("/spec/template/metadata/labels").cloned() {
+        default(job, "/metadata/labels", labels);
     }
-    workload(object, json!({ "parallelism": 1, "backoffLimit": 6 }));
+    fill_workload(job, json!({ "parallelism": 1, "backoffLimit": 6 }));
 }
 
-fn stateful_set(object: &mut Value) {
-    // A type that is written gets no `rollingUpdate`, so it can later become `OnDelete`.
+fn fill_stateful_set(object: &mut Value) {
+    // A strategy with an explicit type gets no `rollingUpdate`, so it can later become `OnDelete`.
     if text(object, "/spec/updateStrategy/type").is_empty() {
-        complete(
-            object,
-            json!({ "spec": { "updateStrategy": { "type": "RollingUpdate", "rollingUpdate": {} } } }),
-        );
+        let strategy = json!({ "type": "RollingUpdate", "rollingUpdate": {} });
+        complete(object, json!({ "spec": { "updateStrategy": strategy } }));
     }
     if object["spec"]["updateStrategy"]["type"] == "RollingUpdate"
         && has(object, "/spec/updateStrategy/rollingUpdate")
     {
         default(object, "/spec/updateStrategy/rollingUpdate/partition", json!(0));
     }
-    let spec = json!({ "replicas": 1, "podManagementPolicy": "OrderedReady", "revisionHistoryLimit": 10,
-        "persistentVolumeClaimRetentionPolicy": { "whenDeleted": "Retain", "whenScaled": "Retain" } });
-    complete(entry(object, "spec"), spec);
-    pod(object, "/spec/template/spec");
-    for index in 0..list(object, "/spec/volumeClaimTemplates").len() {
-        claim(&mut object["spec"]["volumeClaimTemplates"][index]);
+
+    let spec = json!({
+        "replicas": 1,
+        "podManagementPolicy": "OrderedReady",
+        "revisionHistoryLimit": 10,
+        "persistentVolumeClaimRetentionPolicy": { "whenDeleted": "Retain", "whenScaled": "Retain" },
+    });
+    fill_workload(object, spec);
+
+    for template in items_mut(object.pointer_mut("/spec/volumeClaimTemplates")) {
+        fill_claim_or_volume(template);
     }
 }
 
-/// What claims, their templates and volumes share.
-fn claim(object: &mut Value) {
-    complete(
-        object,
-        json!({ "spec": { "volumeMode": "Filesystem" }, "status": { "phase": "Pending" } }),
-    );
+/// Fills in the defaults that claims, claim templates and PersistentVolumes share.
+fn fill_claim_or_volume(object: &mut Value) {
+    let defaults =
+        json!({ "spec": { "volumeMode": "Filesystem" }, "status": { "phase": "Pending" } });
+    complete(object, defaults);
 }
 
-fn secret(object: &mut Value) {
-    default(object, "/type", json!("Opaque"));
-    let plain = map_mut(object).remove("stringData");
-    for (name, value) in plain.as_ref().and_then(Value::as_object).into_iter().flatten() {
+/// Also moves the entries of `stringData` to `data`, encoded as base64.
+fn fill_secret(secret: &mut Value) {
+    default(secret, "/type", json!("Opaque"));
+
+    let Some(Value::Object(string_data)) = map_mut(secret).remove("stringData") else { return };
+    for (name, value) in string_data {
         let encoded = STANDARD.encode(value.as_str().unwrap_or_default());
-        map_mut(entry(object, "data")).insert(name.clone(), encoded.into());
+        map_mut(entry(secret, "data")).insert(name, encoded.into());
     }
 }
 
-fn service(object: &mut Value) {
-    complete(object, json!({ "spec": { "type": "ClusterIP", "sessionAffinity": "None" } }));
-    if object["spec"]["sessionAffinity"] == "ClientIP" {
-        default(object, "/spec/sessionAffinityConfig/clientIP/timeoutSeconds", json!(10_800));
+fn fill_service(service: &mut Value) {
+    complete(service, json!({ "spec": { "type": "ClusterIP", "sessionAffinity": "None" } }));
+    if service["spec"]["sessionAffinity"] == "ClientIP" {
+        default(service, "/spec/sessionAffinityConfig/clientIP/timeoutSeconds", json!(10_800));
     } else {
-        map_mut(entry(object, "spec")).shift_remove("sessionAffinityConfig");
+        map_mut(entry(service, "spec")).shift_remove("sessionAffinityConfig");
     }
-    if object["spec"]["type"] != "ExternalName" {
-        let family = json!({ "internalTrafficPolicy": "Cluster", "ipFamilies": ["IPv4"], "ipFamilyPolicy": "SingleStack" });
-        complete(entry(object, "spec"), family);
+
+    if service["spec"]["type"] != "ExternalName" {
+        let networking = json!({
+            "internalTrafficPolicy": "Cluster",
+            "ipFamilies": ["IPv4"],
+            "ipFamilyPolicy": "SingleStack",
+        });
+        complete(entry(service, "spec"), networking);
     }
-    if has(object, "/spec/ports") {
-        for port in object["spec"]["ports"].as_array_mut().into_iter().flatten() {
-            default(port, "/protocol", json!("TCP"));
-            let number = port["port"].clone();
-            if port["targetPort"] == 0 {
-                port["targetPort"] = Value::Null;
-            }
-            default(port, "/targetPort", number);
-        }
+
+    for port in items_mut(service.pointer_mut("/spec/ports")) {
+        fill_service_port(port);
     }
-    default(object, "/status/loadBalancer", json!({}));
+    default(service, "/status/loadBalancer", json!({}));
 }
 
-fn pod(object: &mut Value, spec: &str) {
-    let Some(spec) = object.pointer_mut(spec).filter(|spec| spec.is_object()) else { return };
+fn fill_service_port(port: &mut Value) {
+    default(port, "/protocol", json!("TCP"));
+
+    // A target port of 0 counts as unset.
+    if port["targetPort"] == 0 {
+        port["targetPort"] = Value::Null;
+    }
+    let port_number = port["port"].clone();
+    default(port, "/targetPort", port_number);
+}
+
+fn fill_pod(pod: &mut Value) {
+    fill_pod_spec(pod, "/spec");
+    default(pod, "/spec/enableServiceLinks", json!(true));
+    default_requests_to_limits(pod);
+
+    let grace_period = "/spec/terminationGracePeriodSeconds";
+    if number(pod, grace_period).is_some_and(|seconds| seconds < 0) {
+        set(pod, grace_period, json!(1));
+    }
+}
+
+/// Fills in the pod spec at `pointer`, if there is one.
+fn fill_pod_spec(object: &mut Value, pointer: &str) {
+    let Some(spec) = object.pointer_mut(pointer).filter(|spec| spec.is_object()) else { return };
     let defaults = json!({
-        "restartPolicy": "Always", "dnsPolicy": "ClusterFirst", "terminationGracePeriodSeconds": 30, "securityContext": {},
-        "schedulerName": "default-scheduler"
+        "restartPolicy": "Always",
+        "dnsPolicy": "ClusterFirst",
+        "terminationGracePeriodSeconds": 30,
+        "securityContext": {},
+        "schedulerName": "default-scheduler",
     });
     complete(spec, defaults);
+
+    // `serviceAccount` is a deprecated alias of `serviceAccountName`.
     if !text(spec, "/serviceAccountName").is_empty() {
         spec["serviceAccount"] = spec["serviceAccountName"].clone();
     } else if has(spec, "/serviceAccount") {
         spec["serviceAccountName"] = spec["serviceAccount"].clone();
     }
-    for name in ["containers", "initContainers"] {
-        for value in spec.get_mut(name).and_then(Value::as_array_mut).into_iter().flatten() {
-            container(value);
+
+    for field in ["containers", "initContainers"] {
+        for container in items_mut(spec.get_mut(field)) {
+            fill_container(container);
         }
     }
-    for value in spec.get_mut("volumes").and_then(Value::as_array_mut).into_iter().flatten() {
-        volume(value);
+    for volume in items_mut(spec.get_mut("volumes")) {
+        fill_volume(volume);
     }
 }
 
-/// Only pods get this default. In a template it would stay behind when the limit is lowered.
-fn request_the_limits(pod: &mut Value) {
-    for name in ["/spec/containers", "/spec/initContainers"] {
-        for container in pod.pointer_mut(name).and_then(Value::as_array_mut).into_iter().flatten() {
-            for (name, value) in map(container, "/resources/limits").clone() {
-                default(
-                    container,
-                    &format!("/resources/requests/{}", name.replace('/', "~1")),
-                    value,
-                );
+/// Sets each missing resource request to its limit.
+///
+/// Only pods get this default. In a template, the request would stay when the limit is lowered.
+fn default_requests_to_limits(pod: &mut Value) {
+    for containers in ["/spec/containers", "/spec/initContainers"] {
+        for container in items_mut(pod.pointer_mut(containers)) {
+            for (resource, limit) in map(container, "/resources/limits").clone() {
+                let request = format!("/resources/requests/{}", resource.replace('/', "~1"));
+                default(container, &request, limit);
             }
         }
     }
 }
 
-fn container(object: &mut Value) {
-    let image = text(object, "/image");
-    let latest = image.ends_with(":latest")
-        || !image.rsplit('/').next().unwrap_or_default().contains([':', '@']);
-    default(object, "/imagePullPolicy", json!(if latest { "Always" } else { "IfNotPresent" }));
-    let messages = json!({ "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File", "resources": {} });
-    complete(object, messages);
-    for port in object.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
+fn fill_container(container: &mut Value) {
+    let is_latest = is_latest_image(text(container, "/image"));
+    let pull_policy = if is_latest { "Always" } else { "IfNotPresent" };
+    default(container, "/imagePullPolicy", json!(pull_policy));
+
+    let defaults = json!({
+        "terminationMessagePath": "/dev/termination-log",
+        "terminationMessagePolicy": "File",
+        "resources": {},
+    });
+    complete(container, defaults);
+
+    for port in items_mut(container.get_mut("ports")) {
         default(port, "/protocol", json!("TCP"));
     }
-    for name in ["livenessProbe", "readinessProbe", "startupProbe"] {
-        let Some(probe) = object.get_mut(name).filter(|probe| probe.is_object()) else { continue };
-        map_mut(probe).retain(|_, value| *value != 0);
-        complete(
-            probe,
-            json!({ "timeoutSeconds": 1, "periodSeconds": 10, "successThreshold": 1, "failureThreshold": 3 }),
-        );
-        if has(probe, "/httpGet") {
-            complete(probe, json!({ "httpGet": { "scheme": "HTTP", "path": "/" } }));
+    for field in ["livenessProbe", "readinessProbe", "startupProbe"] {
+        if let Some(probe) = container.get_mut(field).filter(|probe| probe.is_object()) {
+            fill_probe(probe);
         }
     }
-    for variable in object.get_mut("env").and_then(Value::as_array_mut).into_iter().flatten() {
+    for variable in items_mut(container.get_mut("env")) {
         if has(variable, "/valueFrom/fieldRef") {
             default(variable, "/valueFrom/fieldRef/apiVersion", json!("v1"));
         }
     }
 }
 
-fn volume(object: &mut Value) {
+/// Whether the image has the tag `latest`, or neither a tag nor a digest.
+fn is_latest_image(image: &str) -> bool {
+    let last_segment = image.rsplit('/').next().unwrap_or_default();
+    image.ends_with(":latest") || !last_segment.contains([':', '@'])
+}
+
+fn fill_probe(probe: &mut Value) {
+    // A setting of 0 counts as unset.
+    map_mut(probe).retain(|_, value| *value != 0);
+
+    let defaults = json!({
+        "timeoutSeconds": 1,
+        "periodSeconds": 10,
+        "successThreshold": 1,
+        "failureThreshold": 3,
+    });
+    complete(probe, defaults);
+    if has(probe, "/httpGet") {
+        complete(probe, json!({ "httpGet": { "scheme": "HTTP", "path": "/" } }));
+    }
+}
+
+fn fill_volume(volume: &mut Value) {
     for source in ["configMap", "secret", "downwardAPI", "projected"] {
-        if has(object, &format!("/{source}")) {
-            default(object, &format!("/{source}/defaultMode"), json!(0o644));
+        if has(volume, &format!("/{source}")) {
+            default(volume, &format!("/{source}/defaultMode"), json!(0o644));
         }
     }
-    if has(object, "/hostPath") {
-        default(object, "/hostPath/type", json!(""));
+    if has(volume, "/hostPath") {
+        default(volume, "/hostPath/type", json!(""));
     }
-    let sources = object.as_object().map_or(0, serde_json::Map::len);
-    if sources <= 1 || object.get("emptyDir").is_some_and(Value::is_null) {
-        set(object, "/emptyDir", json!({}));
+
+    // A volume with nothing but a name is an `emptyDir`.
+    let has_source = volume.as_object().is_some_and(|fields| fields.len() > 1);
+    if !has_source || volume.get("emptyDir").is_some_and(Value::is_null) {
+        set(volume, "/emptyDir", json!({}));
     }
+}
+
+/// Returns the items of a list field; empty if the field is missing or not a list.
+fn items_mut(field: Option<&mut Value>) -> &mut [Value] {
+    field.and_then(Value::as_array_mut).map(Vec::as_mut_slice).unwrap_or_default()
 }
 
 #[cfg(test)]

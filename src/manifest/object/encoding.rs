@@ -1,29 +1,43 @@
-//! Turns the bytes of a file into text: UTF-8, or UTF-16 as PowerShell's `>` writes it.
+//! Decodes the bytes of a file as UTF-8, or as UTF-16, which PowerShell's `>` writes.
 
-/// The text, or the line (from 1) of the first bytes that are none.
+/// The length in bytes of a UTF-16 byte order mark.
+const BOM_LENGTH: usize = 2;
+/// A code unit that is invalid at the end of a text.
+const UNPAIRED_SURROGATE: u16 = 0xd800;
+
+/// Returns the text, or the number (from 1) of the line with the first invalid bytes.
 pub(crate) fn decode(bytes: Vec<u8>) -> Result<String, u64> {
-    let (unit, mark): (fn([u8; 2]) -> u16, usize) = match bytes.as_slice() {
-        [0xff, 0xfe, ..] => (u16::from_le_bytes, 2),
-        [0xfe, 0xff, ..] => (u16::from_be_bytes, 2),
-        // Without a mark: manifests begin with an ASCII character, which is half of zeros in
-        // UTF-16.
-        [1..=0x7f, 0, ..] => (u16::from_le_bytes, 0),
-        [0, 1..=0x7f, ..] => (u16::from_be_bytes, 0),
-        _ => {
-            return String::from_utf8(bytes)
-                .map_err(|error| last_line(&error.as_bytes()[..error.utf8_error().valid_up_to()]));
-        }
-    };
-    // A last byte without its partner is as wrong as half of a pair of surrogates.
-    let units = bytes[mark..].chunks(2).map(|pair| pair.try_into().map_or(0xd800, unit));
+    match bytes.as_slice() {
+        [0xff, 0xfe, ..] => decode_utf16(&bytes[BOM_LENGTH..], u16::from_le_bytes),
+        [0xfe, 0xff, ..] => decode_utf16(&bytes[BOM_LENGTH..], u16::from_be_bytes),
+        // Without a byte order mark, the first character shows the encoding. Manifests begin with
+        // an ASCII character, and in UTF-16 one of its two bytes is zero.
+        [1..=0x7f, 0, ..] => decode_utf16(&bytes, u16::from_le_bytes),
+        [0, 1..=0x7f, ..] => decode_utf16(&bytes, u16::from_be_bytes),
+        _ => decode_utf8(bytes),
+    }
+}
+
+fn decode_utf8(bytes: Vec<u8>) -> Result<String, u64> {
+    String::from_utf8(bytes).map_err(|error| {
+        let valid_length = error.utf8_error().valid_up_to();
+        last_line_number(&error.as_bytes()[..valid_length])
+    })
+}
+
+fn decode_utf16(bytes: &[u8], read_unit: fn([u8; 2]) -> u16) -> Result<String, u64> {
+    // A single byte at the end is reported like half of a surrogate pair.
+    let units = bytes.chunks(2).map(|pair| pair.try_into().map_or(UNPAIRED_SURROGATE, read_unit));
+
     let mut text = String::with_capacity(bytes.len() / 2);
-    for letter in char::decode_utf16(units) {
-        text.push(letter.map_err(|_| last_line(text.as_bytes()))?);
+    for decoded in char::decode_utf16(units) {
+        let Ok(character) = decoded else { return Err(last_line_number(text.as_bytes())) };
+        text.push(character);
     }
     Ok(text)
 }
 
-fn last_line(text: &[u8]) -> u64 {
+fn last_line_number(text: &[u8]) -> u64 {
     text.iter().filter(|byte| **byte == b'\n').count() as u64 + 1
 }
 

@@ -1,160 +1,188 @@
-//! Why a manifest set could not be loaded: each error names what, where and the remedy.
+//! The errors of loading a manifest set. Each message says what is wrong, where, and what to do.
 
 use crate::manifest::Place;
 use std::{io::ErrorKind, path::PathBuf};
 
-/// Ends the error for a text that another program must fill in.
+/// The end of the error message for a file that is still an unrendered template.
 pub(in crate::manifest) const TEMPLATE: &str =
     "; this is a template: render it first (`helm template … > rendered.yaml`)";
 
-/// ELOOP of Linux, which has no stable name in the standard library.
-const LOOP: i32 = 40;
+/// The Linux error number for a loop of symbolic links. It has no stable name in the standard
+/// library.
+const ELOOP: i32 = 40;
 
-/// A path that gives no manifest set.
+/// The reason why a path cannot be loaded as a manifest set.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ManifestError {
-    /// There is nothing at the path.
-    #[error("{path} does not exist: give a file, a folder of manifests, or a folder with a kustomization.yaml", path = .path.display())]
+    /// The path does not exist.
+    #[error(
+        "{path} does not exist: give a file, a folder of manifests, or a folder with a \
+         kustomization.yaml",
+        path = .path.display()
+    )]
     Missing {
-        /// As the user gave it.
+        /// The path as the user gave it.
         path: PathBuf,
     },
-    /// The operating system refuses.
+    /// The operating system cannot read the path.
     #[error("cannot read {path}{remedy}", path = .path.display(), remedy = remedy(.cause))]
     Unreadable {
-        /// As the user would name it.
+        /// The path as the user would write it.
         path: PathBuf,
-        /// Why.
+        /// The error of the operating system.
         #[source]
         cause: std::io::Error,
     },
-    /// A pipe, a socket or a device.
+    /// The path is a pipe, a socket or a device.
     #[error("{path} is neither a file nor a folder", path = .path.display())]
     NotAFile {
-        /// As the user would name it.
+        /// The path as the user would write it.
         path: PathBuf,
     },
-    /// A file beyond the limit.
-    #[error("{path} has more than {limit_mib} MiB, too much for a manifest: is it the right file?", path = .path.display())]
+    /// The file exceeds the size limit.
+    #[error(
+        "{path} has more than {limit_mib} MiB, too much for a manifest: is it the right file?",
+        path = .path.display()
+    )]
     TooLarge {
-        /// As the user would name it.
+        /// The path as the user would write it.
         path: PathBuf,
-        /// In MiB.
+        /// The size limit in MiB.
         limit_mib: u64,
     },
-    /// Bytes that are no text.
+    /// The file is neither valid UTF-8 nor valid UTF-16.
     #[error(
         "{place}: not UTF-8 text: save the file as UTF-8, or name the manifests' folder itself"
     )]
     NotText {
-        /// The first wrong byte's line.
+        /// The line of the first invalid byte.
         place: Place,
     },
-    /// Text that is not the YAML that Kubernetes reads.
+    /// Kubernetes would not accept the text as YAML.
     #[error("{place}: {words}")]
     NotYaml {
-        /// Where reading ended.
+        /// The location at which parsing stopped.
         place: Place,
-        /// The parser's words.
+        /// The parser's message.
         words: String,
     },
-    /// An object that kubectl would not send.
+    /// kubectl would refuse to send an object.
     #[error("{place}: {words}")]
     NotAnObject {
-        /// Where it begins.
+        /// The location of the object.
         place: Place,
-        /// kubectl's words.
+        /// kubectl's message.
         words: String,
     },
-    /// A Docker Compose file that cannot be run.
+    /// A Docker Compose file cannot be run.
     #[error("{place}: {words}")]
     Compose {
-        /// The field.
+        /// The location of the wrong field.
         place: Place,
-        /// What is wrong with it, and the remedy.
+        /// A message with the problem and the remedy.
         words: String,
     },
     /// An untrusted change refers to something outside its repository.
     #[error("{place}: {words}")]
     Outside {
-        /// The reference.
+        /// The location of the reference.
         place: Place,
-        /// What it leads to, and the remedy.
+        /// A message with the target of the reference and the remedy.
         words: String,
     },
     /// References form a cycle, or expand beyond a limit.
     #[error("{place}: {words}")]
     Reference {
-        /// The reference, or the file or folder that it leads to.
+        /// The location of the reference, or the file or folder that it leads to.
         place: Place,
-        /// Which limit, and the remedy.
+        /// A message with the exceeded limit and the remedy.
         words: String,
     },
-    /// A Helm chart, which is no manifest before it is rendered, and no `helm` to do so.
-    #[error("{place}: a template of the Helm chart {chart}, and `helm` is not on the PATH: install it with {helm}; or render the chart elsewhere (`helm template {chart} > rendered.yaml`) and give that file", helm = crate::base::remedy::HELM, chart = .chart.display())]
+    /// A Helm chart must be rendered, but `helm` is not installed.
+    #[error(
+        "{place}: a template of the Helm chart {chart}, and `helm` is not on the PATH: install it \
+         with {helm}; or render the chart elsewhere (`helm template {chart} > rendered.yaml`) and \
+         give that file",
+        helm = crate::base::remedy::HELM,
+        chart = .chart.display()
+    )]
     Chart {
-        /// The first template's line.
+        /// The location of the chart's first template.
         place: Place,
         /// The chart's folder.
         chart: PathBuf,
     },
-    /// A chart or kustomization that cannot be fetched or rendered here. Nothing is known of its
-    /// Redis.
+    /// A chart or kustomization cannot be fetched or rendered on this machine, so nothing is known
+    /// about its Redis.
     #[error("{place}: {words}")]
     Release {
         /// The chart, or the line that names it.
         place: Place,
-        /// Why, and the remedy.
+        /// A message with the reason and the remedy.
         words: String,
     },
-    /// A folder with more than one kustomization that nothing in it refers to.
-    #[error("{path} holds several kustomizations: name one of {names}", path = .path.display(), names = listed(.candidates))]
+    /// A folder has more than one top-level kustomization.
+    #[error(
+        "{path} holds several kustomizations: name one of {names}",
+        path = .path.display(),
+        names = join_paths(.candidates)
+    )]
     Several {
-        /// As the user gave it.
+        /// The path as the user gave it.
         path: PathBuf,
         /// The folders to choose from.
         candidates: Vec<PathBuf>,
     },
-    /// There was something to read, but no object in it.
-    #[error("{path} holds no Kubernetes object{why}; name the file or folder in which the manifests are", path = .path.display())]
+    /// The path could be read, but contains no Kubernetes object.
+    #[error(
+        "{path} holds no Kubernetes object{why}; name the file or folder in which the manifests \
+         are",
+        path = .path.display()
+    )]
     Empty {
-        /// As the user gave it.
+        /// The path as the user gave it.
         path: PathBuf,
-        /// What was skipped, beginning with `: `; empty where nothing was.
+        /// A note on what was skipped, beginning with `: `. Empty if nothing was skipped.
         why: String,
     },
-    /// No program renders kustomizations.
-    #[error("{path} is a kustomization, but neither `kubectl` nor `kustomize` is on the PATH: install one of them with {kubectl}", kubectl = crate::base::remedy::KUBECTL, path = .path.display())]
+    /// A kustomization must be built, but neither `kubectl` nor `kustomize` is installed.
+    #[error(
+        "{path} is a kustomization, but neither `kubectl` nor `kustomize` is on the PATH: install \
+         one of them with {kubectl}",
+        kubectl = crate::base::remedy::KUBECTL,
+        path = .path.display()
+    )]
     NoKustomize {
         /// The kustomization's folder.
         path: PathBuf,
     },
-    /// The kustomization does not build: a finding about the set, not about us.
+    /// The kustomization does not build. That is a fault of the manifests, not of this tool.
     #[error("{path} does not build: {words}", path = .path.display())]
     Kustomize {
         /// The kustomization file.
         path: PathBuf,
-        /// The words of kustomize, without secrets.
+        /// kustomize's message, with secrets removed.
         words: String,
     },
 }
 
 impl ManifestError {
-    /// Whether kustomize or kubectl refuses what is written, which breaks the guarantees of the
-    /// set. Otherwise nothing is known of them: the input cannot be read, or this machine lacks a
-    /// program.
+    /// Whether kustomize or kubectl refuses the manifests, which breaks their guarantees.
+    ///
+    /// After any other error the guarantees are unknown: the input cannot be read, or this machine
+    /// lacks a program.
     #[must_use]
     pub fn is_a_finding(&self) -> bool {
         matches!(self, Self::Kustomize { .. } | Self::NotAnObject { .. })
     }
 
-    /// Whether the text is no YAML because another program must fill it in first.
+    /// Whether the file is invalid YAML because it is an unrendered template.
     pub(crate) fn is_template(&self) -> bool {
         matches!(self, Self::NotYaml { words, .. } if words.ends_with(TEMPLATE))
     }
 
-    /// Where to look.
+    /// Returns the location that the error is about.
     #[must_use]
     pub fn place(&self) -> Place {
         match self {
@@ -178,18 +206,19 @@ impl ManifestError {
     }
 }
 
-/// What to do about a refusal of the operating system; the cause itself follows.
+/// Returns the advice to append to the message for an I/O error; empty if there is none. The error
+/// itself is printed after it.
 fn remedy(cause: &std::io::Error) -> &'static str {
     match cause.kind() {
         ErrorKind::PermissionDenied => "; allow your user to read it, such as with `chmod -R u+rX`",
         ErrorKind::NotFound => ", a link that leads nowhere; remove or fix the link",
-        _ if cause.raw_os_error() == Some(LOOP) => {
+        _ if cause.raw_os_error() == Some(ELOOP) => {
             ", a link that leads back to itself; remove or fix the link"
         }
         _ => "",
     }
 }
 
-fn listed(paths: &[PathBuf]) -> String {
+fn join_paths(paths: &[PathBuf]) -> String {
     paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ")
 }

@@ -1,42 +1,50 @@
-//! `$(NAME)` in commands, arguments and values, as Kubernetes expands it.
+//! Expands `$(NAME)` in a container's command, arguments and variables, as Kubernetes does.
 
 use super::guard::{Cost, Guard, Refused};
 
-/// [`expand`] within a budget.
+/// Like [`expand`], but fails if the inserted values exceed the size budget of `guard`.
 pub(crate) fn expand_within(
     guard: &Guard,
     text: &str,
-    value: &dyn Fn(&str) -> Option<String>,
+    lookup: &dyn Fn(&str) -> Option<String>,
 ) -> Result<String, Refused> {
-    let within = |name: &str| {
-        guard
-            .check()
-            .ok()
-            .and_then(|()| value(name))
-            .filter(|value| guard.spend(Cost::Text, value.len()).is_ok())
-    };
-    let expanded = expand(text, &within);
-    guard.check().map(|()| expanded)
+    let expanded = expand(text, &|name: &str| lookup_within(guard, name, lookup));
+    guard.check()?;
+    Ok(expanded)
 }
 
-/// Replaces `$(NAME)` by what `value` knows, leaves what it does not, and makes `$$` a dollar.
+/// Looks up a variable and charges its length to the budget. Returns `None` once that is exceeded.
+fn lookup_within(
+    guard: &Guard,
+    name: &str,
+    lookup: &dyn Fn(&str) -> Option<String>,
+) -> Option<String> {
+    guard.check().ok()?;
+    let value = lookup(name)?;
+    guard.spend(Cost::Text, value.len()).ok()?;
+    Some(value)
+}
+
+/// Replaces each `$(NAME)` by `value(NAME)`, and `$$` by `$`. A reference to an unknown variable
+/// stays as it is.
 #[must_use]
 pub fn expand(text: &str, value: &dyn Fn(&str) -> Option<String>) -> String {
-    let mut out = String::with_capacity(text.len());
+    let mut expanded = String::with_capacity(text.len());
     let mut rest = text;
-    while let Some((before, after)) = rest.split_once('$') {
-        out.push_str(before);
-        if let Some((name, after)) = after.strip_prefix('(').and_then(|after| after.split_once(')'))
+    while let Some((before, after_dollar)) = rest.split_once('$') {
+        expanded.push_str(before);
+        if let Some(reference) = after_dollar.strip_prefix('(')
+            && let Some((name, after_reference)) = reference.split_once(')')
         {
-            out.push_str(&value(name).unwrap_or_else(|| format!("$({name})")));
-            rest = after;
+            expanded.push_str(&value(name).unwrap_or_else(|| format!("$({name})")));
+            rest = after_reference;
         } else {
-            out.push('$');
-            rest = after.strip_prefix('$').unwrap_or(after);
+            expanded.push('$');
+            rest = after_dollar.strip_prefix('$').unwrap_or(after_dollar);
         }
     }
-    out.push_str(rest);
-    out
+    expanded.push_str(rest);
+    expanded
 }
 
 #[cfg(test)]

@@ -1,18 +1,20 @@
-//! How a fact is known. The weakest fact of a finding limits its severity.
+//! Records how a fact is known: observed, written in the files, inferred or assumed.
+//!
+//! A finding rests on facts. The least certain of them limits the finding's severity.
 
 use crate::base::assumption::{Assumption, Kind};
 
-/// The source of a fact, the strongest first.
+/// How a fact is known. The variants are ordered from the most certain to the least certain.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Source {
     /// Seen in a run of the real image, or in a way that no stand-in can have caused.
     Observed,
-    /// Written in the files, on both sides.
+    /// Written in the files. If the fact relates two things, both of them are.
     #[default]
     Written,
     /// Inferred from a name, a convention or an absence. The text completes "This assumes that …".
     Inferred(String),
-    /// Possibly caused by a difference between a run and production. The remedy is a sentence.
+    /// Possibly caused by a difference between a run and production. `remedy` is a full sentence.
     Assumed { record: Box<Assumption>, remedy: String },
 }
 
@@ -21,23 +23,18 @@ impl Source {
         Self::Assumed { record: Box::new(record), remedy: remedy.into() }
     }
 
-    /// No run enforces this policy of a network plugin.
+    /// Returns the source for a fact that depends on a network plugin's own policy. No run
+    /// enforces such a policy.
     pub(crate) fn left_to_plugin(policy: &str, remedy: &str) -> Self {
-        Self::assumed(
-            Assumption::hindering(
-                Kind::Ignored,
-                policy,
-                "only its network plugin enforces that policy",
-            ),
-            remedy,
-        )
+        let reason = "only its network plugin enforces that policy";
+        Self::assumed(Assumption::hindering(Kind::Ignored, policy, reason), remedy)
     }
 
     pub(crate) fn inferred(assumption: impl Into<String>) -> Self {
         Self::Inferred(assumption.into())
     }
 
-    /// Written if the files show it, and otherwise inferred under this assumption.
+    /// Returns `Written` if the files show the fact, and otherwise `Inferred` with this assumption.
     pub(crate) fn written_if(is_written: bool, assumption: impl Into<String>) -> Self {
         if is_written { Self::Written } else { Self::inferred(assumption) }
     }

@@ -1,20 +1,20 @@
-//! What can be asked of one object.
+//! Accessors for the fields of one Kubernetes object, and for their locations in its file.
 
-use super::{pointer, pointer::field};
+use super::{json::list, pointer, pointer::field};
 use crate::manifest::{Object, ObjectKey, Place};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
 impl Object {
-    /// An object that no file holds; what is said of it points to `place`.
+    /// Creates an object that is in no file. Messages about it point to `place`.
     #[doc(hidden)]
     #[must_use]
     pub fn made(json: Value, place: Place) -> Self {
         Self { json, places: BTreeMap::new(), place }
     }
 
-    /// What names it in a cluster.
+    /// Returns the kind, namespace and name, which identify the object in a cluster.
     #[must_use]
     pub fn key(&self) -> ObjectKey {
         ObjectKey {
@@ -24,36 +24,36 @@ impl Object {
         }
     }
 
-    /// The same without copies: kind, namespace and name.
+    /// Returns the kind, namespace and name without copying them.
     pub(in crate::manifest) fn borrowed_key(&self) -> (&str, &str, &str) {
         (self.kind(), self.namespace(), self.name())
     }
 
-    /// `Deployment`; empty where it has none.
+    /// Returns the kind, such as `Deployment`; empty if it is not set.
     #[must_use]
     pub fn kind(&self) -> &str {
         field(&self.json, "kind").and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// `apps/v1`; empty where it has none.
+    /// Returns the API version, such as `apps/v1`; empty if it is not set.
     #[must_use]
     pub fn api_version(&self) -> &str {
         field(&self.json, "apiVersion").and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// `apps`; empty for the core group.
+    /// Returns the API group, such as `apps`; empty for the core group.
     #[must_use]
     pub fn group(&self) -> &str {
         self.api_version().split_once('/').map_or("", |(group, _)| group)
     }
 
-    /// `metadata.name`; empty where it has none.
+    /// Returns `metadata.name`; empty if it is not set.
     #[must_use]
     pub fn name(&self) -> &str {
         self.metadata("name")
     }
 
-    /// `metadata.namespace`; empty where it has none.
+    /// Returns `metadata.namespace`; empty if it is not set.
     #[must_use]
     pub fn namespace(&self) -> &str {
         self.metadata("namespace")
@@ -74,45 +74,50 @@ impl Object {
             .unwrap_or_default()
     }
 
-    /// The value at a JSON pointer.
+    /// Returns the value at a JSON pointer.
     #[must_use]
     pub fn at(&self, pointer: &str) -> Option<&Value> {
         pointer::get(&self.json, pointer)
     }
 
-    /// The string at a JSON pointer.
+    /// Returns the string at a JSON pointer.
     #[must_use]
     pub fn str_at(&self, pointer: &str) -> Option<&str> {
         self.at(pointer).and_then(Value::as_str)
     }
 
-    /// The items of the list at a JSON pointer, each with its own pointer; none where there is no
-    /// list.
+    /// Returns the items of the list at a JSON pointer, each with its own pointer. Yields nothing
+    /// if there is no list.
     pub fn items_at<'o>(
         &'o self,
         pointer: &str,
     ) -> impl Iterator<Item = (String, &'o Value)> + use<'o> {
-        let items =
-            self.at(pointer).and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-        let above = if items.is_empty() { String::new() } else { pointer.to_owned() };
-        items.iter().enumerate().map(move |(index, item)| (pointer::item(&above, index), item))
+        let items = list(&self.json, pointer);
+        // The iterator needs its own copy of the pointer. An empty list does not, which saves an
+        // allocation.
+        let list_pointer = if items.is_empty() { String::new() } else { pointer.to_owned() };
+        items
+            .iter()
+            .enumerate()
+            .map(move |(index, item)| (pointer::item(&list_pointer, index), item))
     }
 
-    /// Where a field stands; for a field that is not written, the nearest one above it that is.
+    /// Returns the location of a field. For a field that is not in the file, returns the location
+    /// of its nearest parent that is.
     #[must_use]
     pub fn place_of(&self, pointer: &str) -> Place {
-        let mut here = Some(pointer);
-        while let Some(pointer) = here {
+        let mut current = Some(pointer);
+        while let Some(pointer) = current {
             if let Some(place) = self.places.get(pointer) {
                 return place.clone();
             }
-            here = pointer::parent(pointer);
+            current = pointer::parent(pointer);
         }
         self.place.clone()
     }
 
-    /// SHA-256, in hexadecimal, of the object with its keys sorted: equal for equal objects however
-    /// they were written.
+    /// Returns the SHA-256 of the object in hexadecimal. The keys are sorted first, so equal
+    /// objects have equal hashes however they were written.
     #[doc(hidden)]
     #[must_use]
     pub fn hash(&self) -> String {

@@ -1,4 +1,5 @@
-//! Reads files with a limit and walks folders; it knows YAML files by their names only.
+//! File system helpers for manifests: reads files up to a size limit, lists folders and normalizes
+//! paths. YAML files are recognized by their names only.
 
 use super::encoding;
 use crate::{
@@ -6,10 +7,10 @@ use crate::{
     manifest::{ManifestError, Place, STANDARD_INPUT},
 };
 use std::{
-    fs::File,
+    fs::{self, File},
     io::{self, Read},
-    iter,
-    path::{Path, PathBuf},
+    panic,
+    path::{Component, Path, PathBuf},
     sync::{
         LazyLock, OnceLock,
         atomic::{AtomicUsize, Ordering},
@@ -17,108 +18,108 @@ use std::{
     thread,
 };
 
-/// More than any manifest that an API server accepts, by an order of magnitude.
+/// The size limit for a file: an order of magnitude more than an API server accepts.
 const MAX_MIB: u64 = 16;
+const MAX_BYTES: u64 = MAX_MIB << 20;
+/// Most files fit into a buffer of this size, and so take one read.
+const INITIAL_BUFFER_BYTES: usize = 8 << 10;
 
-/// What came by standard input, which can be read only once, or why it could not be read.
-static PIPED: OnceLock<Result<Vec<u8>, io::ErrorKind>> = OnceLock::new();
+/// The file names that kustomize accepts for a kustomization.
+const KUSTOMIZATION_NAMES: [&str; 3] = ["kustomization.yaml", "kustomization.yml", "Kustomization"];
 
-/// The bytes of standard input; every call gives the same.
+/// The result of reading standard input, which is only possible once.
+static CACHED_STDIN: OnceLock<Result<Vec<u8>, io::ErrorKind>> = OnceLock::new();
+
+/// Returns the bytes of standard input. Every call returns the same bytes.
 ///
 /// # Errors
-/// When it cannot be read.
+/// Fails if standard input cannot be read.
 pub fn standard_input() -> io::Result<Vec<u8>> {
-    PIPED
-        .get_or_init(|| limited(io::stdin().lock()).map_err(|error| error.kind()))
-        .clone()
-        .map_err(io::Error::from)
+    let cached =
+        CACHED_STDIN.get_or_init(|| read_limited(io::stdin().lock()).map_err(|error| error.kind()));
+    cached.clone().map_err(io::Error::from)
 }
 
-/// The whole text of a file, or of standard input, read no further than the limit.
+/// Returns the text of a file or of standard input. Fails if it is larger than [`MAX_MIB`].
 pub(in crate::manifest) fn read_text(path: &Path, root: &Root) -> Result<String, ManifestError> {
     let unreadable = |cause| ManifestError::Unreadable { path: path.to_owned(), cause };
     let too_large = || ManifestError::TooLarge { path: path.to_owned(), limit_mib: MAX_MIB };
+
     let bytes = if path == Path::new(STANDARD_INPUT) {
         standard_input().map_err(unreadable)?
     } else {
-        let about = std::fs::metadata(path.under(root)).map_err(unreadable)?;
-        if !about.is_file() {
+        let metadata = fs::metadata(path.under(root)).map_err(unreadable)?;
+        if !metadata.is_file() {
             return Err(ManifestError::NotAFile { path: path.to_owned() });
         }
-        if about.len() > MAX_MIB << 20 {
+        if metadata.len() > MAX_BYTES {
             return Err(too_large());
         }
-        File::open(path.under(root)).and_then(limited).map_err(unreadable)?
+        File::open(path.under(root)).and_then(read_limited).map_err(unreadable)?
     };
-    if bytes.len() as u64 > MAX_MIB << 20 {
+    if bytes.len() as u64 > MAX_BYTES {
         return Err(too_large());
     }
+
     encoding::decode(bytes)
         .map_err(|line| ManifestError::NotText { place: Place { line, ..Place::of_file(path) } })
 }
 
-/// All that is there, but never more than a byte beyond the limit.
-fn limited(from: impl Read) -> io::Result<Vec<u8>> {
-    // Most files then take one read.
-    let mut bytes = Vec::with_capacity(8 << 10);
-    from.take((MAX_MIB << 20) + 1).read_to_end(&mut bytes)?;
+/// Reads at most one byte more than the limit, which shows the caller that there is too much.
+fn read_limited(reader: impl Read) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::with_capacity(INITIAL_BUFFER_BYTES);
+    reader.take(MAX_BYTES + 1).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 
-/// What a folder holds, its sub-folders included; hidden folders are left out, linked ones are not
-/// entered.
+/// The relevant paths in a folder and its subfolders. Each list is sorted.
 #[derive(Debug, Default)]
 pub(in crate::manifest) struct Tree {
-    /// `.yaml`, `.yml` and `.json`, sorted.
+    /// The `.yaml`, `.yml` and `.json` files.
     pub(in crate::manifest) files: Vec<PathBuf>,
-    /// Folders with a kustomization file, sorted.
+    /// The folders with a kustomization file.
     pub(in crate::manifest) kustomizations: Vec<PathBuf>,
-    /// Folders with a `Chart.yaml`, sorted.
+    /// The folders with a `Chart.yaml`.
     pub(in crate::manifest) charts: Vec<PathBuf>,
-    /// Markdown files, sorted.
+    /// The Markdown files.
     pub(in crate::manifest) documents: Vec<PathBuf>,
 }
 
-/// Walks a folder.
+/// Lists a folder recursively. Hidden folders and links to folders are not entered.
 pub(in crate::manifest) fn walk(top: &Path, root: &Root) -> Result<Tree, ManifestError> {
-    walk_into(top, root, |path, is_folder| {
-        !is_folder || !path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'))
-    })
+    walk_into(top, root, |path, is_folder| !is_folder || !is_hidden(path))
 }
 
-/// Walks what `takes` takes of a folder. It gets each path, and whether that is a folder.
+/// Lists a folder recursively, with only the subfolders and manifest files for which
+/// `is_wanted(path, is_folder)` is true. Links to folders are not entered.
 pub(in crate::manifest) fn walk_into(
     top: &Path,
     root: &Root,
-    takes: impl Fn(&Path, bool) -> bool,
+    is_wanted: impl Fn(&Path, bool) -> bool,
 ) -> Result<Tree, ManifestError> {
     let mut tree = Tree::default();
-    let mut folders = vec![top.to_owned()];
-    while let Some(folder) = folders.pop() {
+    let mut pending_folders = vec![top.to_owned()];
+
+    while let Some(folder) = pending_folders.pop() {
         let unreadable = |cause| ManifestError::Unreadable { path: folder.clone(), cause };
-        for entry in std::fs::read_dir(folder.under(root)).map_err(unreadable)? {
+        for entry in fs::read_dir(folder.under(root)).map_err(unreadable)? {
             let entry = entry.map_err(unreadable)?;
-            let kind = entry.file_type().map_err(unreadable)?;
+            let file_type = entry.file_type().map_err(unreadable)?;
             let path = folder.join(entry.file_name());
-            if kind.is_dir() {
-                if takes(&path, true) {
-                    folders.push(path);
+
+            if file_type.is_dir() {
+                if is_wanted(&path, true) {
+                    pending_folders.push(path);
                 }
-            } else if is_manifest_name(&path) && takes(&path, false) {
-                // Only a link can lead elsewhere; the locks of editors are hidden ones that lead
-                // nowhere.
-                let is_file = match std::fs::metadata(path.under(root)) {
-                    Ok(about) => about.is_file(),
-                    Err(_) if entry.file_name().to_string_lossy().starts_with('.') => false,
-                    Err(cause) => return Err(ManifestError::Unreadable { path, cause }),
-                };
-                if is_file {
+            } else if is_manifest_name(&path) {
+                if is_wanted(&path, false) && resolves_to_file(&path, root)? {
                     tree.files.push(path);
                 }
             } else if has_extension(&path, &["md", "markdown"]) {
                 tree.documents.push(path);
             }
         }
+
         if kustomization_in(&folder, root).is_some() {
             tree.kustomizations.push(folder.clone());
         }
@@ -126,6 +127,7 @@ pub(in crate::manifest) fn walk_into(
             tree.charts.push(folder);
         }
     }
+
     tree.files.sort();
     tree.kustomizations.sort();
     tree.charts.sort();
@@ -133,86 +135,114 @@ pub(in crate::manifest) fn walk_into(
     Ok(tree)
 }
 
+/// Whether the path is a regular file or a link to one. A broken link is an error, unless it is
+/// hidden: the lock files of editors are such links.
+fn resolves_to_file(path: &Path, root: &Root) -> Result<bool, ManifestError> {
+    match fs::metadata(path.under(root)) {
+        Ok(metadata) => Ok(metadata.is_file()),
+        Err(_) if is_hidden(path) => Ok(false),
+        Err(cause) => Err(ManifestError::Unreadable { path: path.to_owned(), cause }),
+    }
+}
+
+fn is_hidden(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'))
+}
+
+/// Whether the path has the extension of a YAML or JSON file.
 pub(crate) fn is_manifest_name(path: &Path) -> bool {
     has_extension(path, &["yaml", "yml", "json"])
 }
 
 fn has_extension(path: &Path, extensions: &[&str]) -> bool {
-    path.extension().is_some_and(|extension| {
-        extensions.iter().any(|known| extension.eq_ignore_ascii_case(known))
-    })
+    let Some(extension) = path.extension() else { return false };
+    extensions.iter().any(|known| extension.eq_ignore_ascii_case(known))
 }
 
-/// The kustomization file of a folder.
+/// Returns the kustomization file of a folder, if it has one.
 pub(crate) fn kustomization_in(folder: &Path, root: &Root) -> Option<PathBuf> {
-    ["kustomization.yaml", "kustomization.yml", "Kustomization"]
-        .iter()
-        .map(|name| folder.join(name))
-        .find(|path| path.under(root).is_file())
+    KUSTOMIZATION_NAMES.iter().map(|name| folder.join(name)).find(|path| path.under(root).is_file())
 }
 
-/// Whether the path is a kustomization file by its name.
+/// Whether the path has the name of a kustomization file.
 pub(crate) fn is_kustomization_file(path: &Path) -> bool {
-    path.file_name().is_some_and(|name| {
-        ["kustomization.yaml", "kustomization.yml", "Kustomization"]
-            .iter()
-            .any(|known| name == *known)
-    })
+    path.file_name().is_some_and(|name| KUSTOMIZATION_NAMES.iter().any(|known| name == *known))
 }
 
-/// The path without `.` and `..`, by its words alone.
+/// Resolves `.` and `..` in a path without looking at the file system. A leading `..` stays.
 pub(crate) fn normal(path: &Path) -> PathBuf {
-    let mut clean = PathBuf::new();
-    for part in path.components() {
-        match part {
-            std::path::Component::CurDir => {}
-            std::path::Component::ParentDir
-                if matches!(
-                    clean.components().next_back(),
-                    Some(std::path::Component::Normal(_))
-                ) =>
-            {
-                clean.pop();
+    let mut normalized = PathBuf::new();
+    for component in path.components() {
+        match component {
+            Component::CurDir => {}
+            Component::ParentDir if ends_with_name(&normalized) => {
+                normalized.pop();
             }
-            part => clean.push(part),
+            _ => normalized.push(component),
         }
     }
-    clean
+    normalized
 }
 
-/// The way from one absolute folder to another absolute path.
+fn ends_with_name(path: &Path) -> bool {
+    matches!(path.components().next_back(), Some(Component::Normal(_)))
+}
+
+/// Returns the relative path that leads from the folder `from` to `to`. Both must be absolute.
 pub(crate) fn relative(from: &Path, to: &Path) -> PathBuf {
     let shared = from.components().zip(to.components()).take_while(|(a, b)| a == b).count();
-    let up = from.components().skip(shared).map(|_| std::path::Component::ParentDir);
-    let way: PathBuf = up.chain(to.components().skip(shared)).collect();
-    if way.as_os_str().is_empty() { PathBuf::from(".") } else { way }
+    let up = from.components().skip(shared).map(|_| Component::ParentDir);
+    let down = to.components().skip(shared);
+
+    let path: PathBuf = up.chain(down).collect();
+    if path.as_os_str().is_empty() { PathBuf::from(".") } else { path }
 }
 
-/// The result for each item, in their order.
+/// Calls `work` for each item in parallel, and returns the results in the order of the items.
 pub(crate) fn on_all_cores<'i, T: Sync, R: Send>(
     items: &'i [T],
     work: impl Fn(&'i T) -> R + Sync,
 ) -> Vec<R> {
     /// Fewer items are not worth a thread.
-    const LEAST: usize = 5;
+    const ITEMS_PER_THREAD: usize = 5;
     static CORES: LazyLock<usize> =
         LazyLock::new(|| thread::available_parallelism().map_or(1, usize::from));
-    // Each thread takes the next item, so none waits for one that started late or has large items.
-    let next = AtomicUsize::new(0);
-    let share = || {
-        let indices = iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        indices.map_while(|index| Some((index, work(items.get(index)?)))).collect::<Vec<_>>()
-    };
-    let mut results: Vec<Option<R>> = items.iter().map(|_| None).collect();
-    thread::scope(|scope| {
-        let others: Vec<_> =
-            (1..items.len().div_ceil(LEAST).min(*CORES)).map(|_| scope.spawn(share)).collect();
-        let others = others
-            .into_iter()
-            .flat_map(|part| part.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
-        share().into_iter().chain(others).for_each(|(index, result)| results[index] = Some(result));
+
+    let thread_count = items.len().div_ceil(ITEMS_PER_THREAD).min(*CORES);
+    let next_index = AtomicUsize::new(0);
+    let worker = || process_remaining_items(items, &next_index, &work);
+
+    let indexed_results = thread::scope(|scope| {
+        // The current thread is the first worker.
+        let threads: Vec<_> = (1..thread_count).map(|_| scope.spawn(worker)).collect();
+        let mut results = worker();
+        for thread in threads {
+            results.extend(thread.join().unwrap_or_else(|payload| panic::resume_unwind(payload)));
+        }
+        results
     });
-    results.into_iter().flatten().collect()
+
+    let mut ordered: Vec<Option<R>> = items.iter().map(|_| None).collect();
+    for (index, result) in indexed_results {
+        ordered[index] = Some(result);
+    }
+    ordered.into_iter().flatten().collect()
+}
+
+/// Takes items one at a time until none is left, and returns each result with its item's index.
+///
+/// The threads get no fixed shares, so none waits for one that started late or has large items.
+fn process_remaining_items<'i, T, R>(
+    items: &'i [T],
+    next_index: &AtomicUsize,
+    work: &impl Fn(&'i T) -> R,
+) -> Vec<(usize, R)> {
+    let mut results = Vec::new();
+    loop {
+        let index = next_index.fetch_add(1, Ordering::Relaxed);
+        let Some(item) = items.get(index) else { return results };
+        results.push((index, work(item)));
+    }
 }
 
 #[cfg(test)]

@@ -1,50 +1,59 @@
-//! Reads image references.
+//! Parses container image references, and recognizes the images of Redis and Valkey.
 
 use crate::base::products;
 use std::fmt;
 
-/// `redis` or `valkey-primary-1`, but not `redis-backup`.
+/// Words that may stand beside `redis` in the name of a server. The empty word lies between two
+/// digits or separators.
+const SERVER_ROLES: [&str; 13] = [
+    "", "master", "primary", "replica", "slave", "sentinel", "server", "node", "cache", "db",
+    "store", "queue", "cluster",
+];
+
+/// Whether a name suggests a Redis server, as `redis` and `valkey-primary-1` do, but not
+/// `redis-backup`.
 pub(in crate::manifest) fn is_name_of_a_server(name: &str) -> bool {
-    const ROLES: [&str; 13] = [
-        "", "master", "primary", "replica", "slave", "sentinel", "server", "node", "cache", "db",
-        "store", "queue", "cluster",
-    ];
     let name = name.to_lowercase();
-    let (servers, others): (Vec<&str>, Vec<&str>) = name
-        .split(|letter: char| !letter.is_ascii_alphabetic())
-        .partition(|word| products::is_redis(word));
-    !servers.is_empty() && others.iter().all(|word| ROLES.contains(word))
+    let words = name.split(|character: char| !character.is_ascii_alphabetic());
+    let (product_words, other_words): (Vec<&str>, Vec<&str>) =
+        words.partition(|word| products::is_redis(word));
+    !product_words.is_empty() && other_words.iter().all(|word| SERVER_ROLES.contains(word))
 }
 
-/// A version as an image tag gives it: `7-alpine` has no minor version.
+/// The version in an image tag. It may be incomplete: `7-alpine` has no minor version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Version {
-    /// The first number.
+    /// The major version.
     pub major: u32,
-    /// The second, if the tag has one.
+    /// The minor version, if the tag has one.
     pub minor: Option<u32>,
-    /// The third, if the tag has one.
+    /// The patch version, if the tag has one.
     pub patch: Option<u32>,
 }
 
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.major)?;
-        [self.minor, self.patch].into_iter().flatten().try_for_each(|part| write!(f, ".{part}"))
+        if let Some(minor) = self.minor {
+            write!(f, ".{minor}")?;
+        }
+        if let Some(patch) = self.patch {
+            write!(f, ".{patch}")?;
+        }
+        Ok(())
     }
 }
 
-/// An image as a container names it.
+/// The parsed `image` field of a container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ImageRef {
-    /// `docker.io` where none is written.
+    /// The registry's host; `docker.io` if the reference has none.
     pub registry: String,
-    /// `library/redis` for `redis` on Docker's own registry.
+    /// The path in the registry. On Docker Hub, `redis` becomes `library/redis`.
     pub repository: String,
-    /// Without the colon; `None` where none is written, which means `latest` unless there is a
-    /// digest.
+    /// The tag, without the colon. `None` means `latest`, unless there is a digest.
     pub tag: Option<String>,
-    /// `sha256:…`.
+    /// The digest, such as `sha256:…`.
     pub digest: Option<String>,
 }
 
@@ -58,7 +67,8 @@ pub(crate) enum Family {
     Bitnami,
 }
 
-/// Docker publishes its official images under these names: for all architectures, and for each.
+/// The owners under which Docker publishes its official images: `library` for all architectures,
+/// and one for each architecture.
 const OFFICIAL_OWNERS: [&str; 10] = [
     "library", "amd64", "arm32v5", "arm32v6", "arm32v7", "arm64v8", "i386", "ppc64le", "riscv64",
     "s390x",
@@ -68,20 +78,19 @@ const RELAYS: [&str; 9] =
     ["proxy", "envoy", "nginx", "socat", "tunnel", "predixy", "nutcracker", "traefik", "exporter"];
 
 impl ImageRef {
-    /// Whose image it is, straight or from a mirror; `None` for any other vendor.
+    /// Returns the family of the image, even if it comes from a mirror. Returns `None` for an image
+    /// of any other vendor.
     pub(crate) fn family(&self) -> Option<Family> {
-        let owner = self.repository.rsplit('/').nth(1);
-        let is_of = |owners: &[&str]| {
-            owner.map_or_else(|| self.has_official_tag(), |owner| owners.contains(&owner))
-        };
-        let is_of_bitnami = owner.is_some_and(|owner| owner.starts_with("bitnami"));
+        let owner = self.repository_owner();
+        let is_bitnami = owner.is_some_and(|owner| owner.starts_with("bitnami"));
+
         match self.base() {
-            "redis" if is_of(&OFFICIAL_OWNERS) => Some(Family::Redis),
-            "valkey" if is_of(&["valkey", "valkey-io"]) => Some(Family::Valkey),
+            "redis" if self.is_published_by(&OFFICIAL_OWNERS) => Some(Family::Redis),
+            "valkey" if self.is_published_by(&["valkey", "valkey-io"]) => Some(Family::Valkey),
             "redis-stack" | "redis-stack-server" if owner == Some("redis") => Some(Family::Stack),
             "redis" | "redis-cluster" | "redis-sentinel" | "valkey" | "valkey-cluster"
             | "valkey-sentinel"
-                if is_of_bitnami =>
+                if is_bitnami =>
             {
                 Some(Family::Bitnami)
             }
@@ -89,66 +98,88 @@ impl ImageRef {
         }
     }
 
-    /// Whether it is the official image of Redis or of Valkey, which are made alike.
+    /// Returns the last but one segment of the repository, such as `bitnami`.
+    fn repository_owner(&self) -> Option<&str> {
+        self.repository.rsplit('/').nth(1)
+    }
+
+    /// Whether one of these owners publishes the image. Without an owner, the tag decides.
+    fn is_published_by(&self, owners: &[&str]) -> bool {
+        match self.repository_owner() {
+            Some(owner) => owners.contains(&owner),
+            None => self.has_official_tag(),
+        }
+    }
+
+    /// Whether this is the official image of Redis or of Valkey. The two are built alike.
     pub(crate) fn is_official(&self) -> bool {
         matches!(self.family(), Some(Family::Redis | Family::Valkey))
     }
 
-    /// The first number of the tag.
+    /// Returns the number with which the tag begins.
     pub(crate) fn major(&self) -> Option<u32> {
         self.tag.as_deref()?.split(['.', '-']).next()?.parse().ok()
     }
 
-    /// A private registry may have a copy of the official image, or an image of its own with the
-    /// same name.
+    /// Whether the tag looks like one of the official image. A private registry may have a copy of
+    /// that image, or an image of its own with the same name.
     fn has_official_tag(&self) -> bool {
-        self.tag.as_deref().map_or(self.digest.is_some(), |tag| {
-            tag.starts_with("alpine") || matches!(self.major(), Some(3..=20))
-        })
+        match &self.tag {
+            Some(tag) => tag.starts_with("alpine") || matches!(self.major(), Some(3..=20)),
+            None => self.digest.is_some(),
+        }
     }
 
     pub(in crate::manifest) fn is_other_server(&self) -> bool {
         products::is_other_server(self.base())
     }
 
+    /// Whether the name is that of a proxy or another of the [`RELAYS`].
     pub(in crate::manifest) fn is_relay(&self) -> bool {
         RELAYS.iter().any(|name| self.base().contains(name))
     }
 
-    /// Reads a reference; what is odd about it is kept in the repository's name.
+    /// Parses an image reference. This never fails: any malformed part ends up in `repository`.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let text = text.trim();
-        let (rest, digest) = text
-            .split_once('@')
-            .map_or((text, None), |(rest, digest)| (rest, Some(digest.to_owned())));
-        let (name, tag) = match rest.rsplit_once(':') {
-            Some((name, tag)) if !tag.contains('/') => (name, Some(tag.to_owned())),
-            _ => (rest, None),
+        let (name_and_tag, digest) = match text.split_once('@') {
+            Some((name_and_tag, digest)) => (name_and_tag, Some(digest.to_owned())),
+            None => (text, None),
         };
+
+        // A colon before the last slash belongs to the registry's port.
+        let (name, tag) = match name_and_tag.rsplit_once(':') {
+            Some((name, tag)) if !tag.contains('/') => (name, Some(tag.to_owned())),
+            _ => (name_and_tag, None),
+        };
+
         let (registry, path) = match name.split_once('/') {
+            Some(("index.docker.io", path)) => ("docker.io", path),
             Some((host, path)) if host.contains(['.', ':']) || host == "localhost" => (host, path),
             _ => ("docker.io", name),
         };
-        let registry = if registry == "index.docker.io" { "docker.io" } else { registry };
-        let library = registry == "docker.io" && !path.contains('/');
-        let repository = if library { format!("library/{path}") } else { path.to_owned() };
+
+        let is_in_library = registry == "docker.io" && !path.contains('/');
+        let repository = if is_in_library { format!("library/{path}") } else { path.to_owned() };
         Self { registry: registry.to_owned(), repository, tag, digest }
     }
 
-    /// As containerd and the kubelet know a tagged image: `docker.io/library/redis:7-alpine`.
+    /// Returns the name by which containerd and the kubelet know a tagged image, such as
+    /// `docker.io/library/redis:7-alpine`.
     #[must_use]
     pub fn full(&self) -> String {
         format!("{}/{}:{}", self.registry, self.repository, self.tag.as_deref().unwrap_or("latest"))
     }
 
-    /// Whether it means whatever is newest: `latest`, or neither tag nor digest.
+    /// Whether the reference means the newest image: it has no digest, and its tag is `latest` or
+    /// missing.
     #[must_use]
     pub fn is_latest(&self) -> bool {
         self.digest.is_none() && self.tag.as_deref().is_none_or(|tag| tag == "latest")
     }
 
-    /// The last part of the repository: `redis`.
+    /// Returns the last segment of the repository, such as `redis`.
     #[must_use]
     pub fn base(&self) -> &str {
         self.repository.rsplit('/').next().unwrap_or_default()

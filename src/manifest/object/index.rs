@@ -1,4 +1,5 @@
-//! Finds objects by name, kind or label without reading the whole set each time.
+//! Indexes a manifest set, so that objects can be found by name, kind or label without a scan of
+//! the whole set.
 
 use super::{
     json::{map, text},
@@ -14,78 +15,97 @@ use std::{
     sync::OnceLock,
 };
 
-/// Kind, namespace and name.
-type Key<'s> = (&'s str, &'s str, &'s str);
-/// Namespace, and the key and value of a label; `None` stands for any labels.
-type Label<'s> = (&'s str, Option<(&'s str, &'s str)>);
+/// The kind, namespace and name of an object.
+type BorrowedKey<'s> = (&'s str, &'s str, &'s str);
 
-/// A set, indexed. Lists are in the order of the set.
+/// Stands for the workloads of a namespace whose pods have a certain label.
+#[derive(PartialEq, Eq, Hash)]
+struct LabelKey<'s> {
+    namespace: &'s str,
+    /// The name and value of the label. `None` stands for all workloads of the namespace.
+    label: Option<(&'s str, &'s str)>,
+}
+
+/// Lookup tables for a manifest set. Every list is in the order of the set.
 pub(crate) struct Index<'s> {
+    /// The set that is indexed.
     pub(crate) all: &'s ManifestSet,
-    /// Where the files of its places begin, for a repair that reads one.
+    /// The folder that the set's file paths are relative to, for a repair that reads a file.
     pub(crate) root: &'s Root,
+    /// The policies that only a network plugin enforces, such as those of Cilium or Calico.
     pub(in crate::manifest) plugin_policies: Vec<&'s Object>,
-    /// The names of the variables of Services, by namespace. Few containers ask for one.
+    /// The names of the environment variables that pods get for Services, by namespace. Computed on
+    /// first use, because few containers refer to one.
     pub(in crate::manifest) service_variables: OnceLock<HashMap<String, HashSet<String>>>,
-    positions: HashMap<Key<'s>, usize>,
-    /// By kind and namespace.
-    kinds: HashMap<(&'s str, &'s str), Vec<&'s Object>>,
-    workloads: HashMap<Label<'s>, Vec<Workload<'s>>>,
-    /// By workload.
-    selectors: HashMap<Key<'s>, Vec<&'s Object>>,
+    /// The position in the set of the first object with each key.
+    positions: HashMap<BorrowedKey<'s>, usize>,
+    by_kind_and_namespace: HashMap<(&'s str, &'s str), Vec<&'s Object>>,
+    workloads_by_label: HashMap<LabelKey<'s>, Vec<Workload<'s>>>,
+    /// The Services, PodDisruptionBudgets and NetworkPolicies that may select each workload.
+    selectors_by_workload: HashMap<BorrowedKey<'s>, Vec<&'s Object>>,
 }
 
 impl<'s> Index<'s> {
-    pub(crate) fn of(all: &'s ManifestSet) -> Self {
-        Self::under(all, Root::CURRENT)
+    /// Indexes a set whose file paths are relative to the current directory.
+    pub(crate) fn of(set: &'s ManifestSet) -> Self {
+        Self::under(set, Root::CURRENT)
     }
 
-    pub(crate) fn under(all: &'s ManifestSet, root: &'s Root) -> Self {
-        let count = all.objects.len();
-        let (positions, kinds) = (HashMap::with_capacity(count), HashMap::with_capacity(count));
-        let (workloads, selectors) =
-            (HashMap::with_capacity(count / 2), HashMap::with_capacity(count / 2));
+    /// Indexes a set whose file paths are relative to `root`.
+    pub(crate) fn under(set: &'s ManifestSet, root: &'s Root) -> Self {
+        let count = set.objects.len();
         let plugin_policies =
-            all.objects.iter().filter(|object| object.is_plugin_policy()).collect();
+            set.objects.iter().filter(|object| object.is_plugin_policy()).collect();
         let mut index = Self {
-            all,
+            all: set,
             root,
             plugin_policies,
             service_variables: OnceLock::new(),
-            positions,
-            kinds,
-            workloads,
-            selectors,
+            positions: HashMap::with_capacity(count),
+            by_kind_and_namespace: HashMap::with_capacity(count),
+            workloads_by_label: HashMap::with_capacity(count / 2),
+            selectors_by_workload: HashMap::with_capacity(count / 2),
         };
-        for (position, object) in all.objects.iter().enumerate() {
-            let key @ (kind, namespace, _) = object.borrowed_key();
-            index.positions.entry(key).or_insert(position);
-            index.kinds.entry((kind, namespace)).or_default().push(object);
-            let Some(workload) = Workload::of(object) else { continue };
-            let labels = workload
-                .labels()
-                .iter()
-                .filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)));
-            for label in labels.map(Some).chain([None]) {
-                index.workloads.entry((namespace, label)).or_default().push(workload);
-            }
+
+        for (position, object) in set.objects.iter().enumerate() {
+            index.insert_object(position, object);
         }
-        for object in all.objects.iter().filter(|object| {
-            matches!(object.kind(), "Service" | "PodDisruptionBudget" | "NetworkPolicy")
-        }) {
-            let mut selected: Vec<Key<'s>> = index
-                .candidates(object)
-                .iter()
-                .map(|workload| workload.object.borrowed_key())
-                .collect();
-            selected.dedup();
-            selected
-                .into_iter()
-                .for_each(|workload| index.selectors.entry(workload).or_default().push(object));
+        // Selectors come second, because they look up the workloads.
+        for object in &set.objects {
+            if matches!(object.kind(), "Service" | "PodDisruptionBudget" | "NetworkPolicy") {
+                index.insert_selector(object);
+            }
         }
         index
     }
 
+    fn insert_object(&mut self, position: usize, object: &'s Object) {
+        let (kind, namespace, name) = object.borrowed_key();
+        self.positions.entry((kind, namespace, name)).or_insert(position);
+        self.by_kind_and_namespace.entry((kind, namespace)).or_default().push(object);
+
+        let Some(workload) = Workload::of(object) else { return };
+        for (label_name, value) in workload.labels() {
+            let Some(value) = value.as_str() else { continue };
+            let key = LabelKey { namespace, label: Some((label_name.as_str(), value)) };
+            self.workloads_by_label.entry(key).or_default().push(workload);
+        }
+        let whole_namespace = LabelKey { namespace, label: None };
+        self.workloads_by_label.entry(whole_namespace).or_default().push(workload);
+    }
+
+    fn insert_selector(&mut self, selector: &'s Object) {
+        let workloads = self.candidates(selector);
+        let mut keys: Vec<BorrowedKey<'s>> =
+            workloads.iter().map(|workload| workload.object.borrowed_key()).collect();
+        keys.dedup();
+
+        for key in keys {
+            self.selectors_by_workload.entry(key).or_default().push(selector);
+        }
+    }
+
+    /// Returns the position of an object in the set.
     pub(in crate::manifest) fn position(
         &self,
         kind: &str,
@@ -103,65 +123,72 @@ impl<'s> Index<'s> {
         self.named(&key.kind, &key.namespace, &key.name)
     }
 
-    /// The objects beside `of` that a value names, given their kinds and the pointers to their
-    /// names.
+    /// Returns the objects in the namespace of `referrer` that `value` names. Each entry of
+    /// `name_fields` is a kind, and the pointer at which `value` may name an object of that kind.
     pub(in crate::manifest) fn referred_to(
         &self,
-        of: &Object,
+        referrer: &Object,
         value: &Value,
-        names: &[(&str, &str)],
+        name_fields: &[(&str, &str)],
     ) -> impl Iterator<Item = &'s Object> {
-        names
-            .iter()
-            .filter(|(_, name)| !text(value, name).is_empty())
-            .filter_map(|(kind, name)| self.named(kind, of.namespace(), text(value, name)))
+        name_fields.iter().filter_map(|(kind, pointer)| match text(value, pointer) {
+            "" => None,
+            name => self.named(kind, referrer.namespace(), name),
+        })
     }
 
+    /// Returns the objects of a kind in a namespace.
     pub(crate) fn of_kind<'i>(&'i self, kind: &'i str, namespace: &'i str) -> &'i [&'i Object] {
-        self.kinds.get(&(kind, namespace)).map_or(&[], Vec::as_slice)
+        self.by_kind_and_namespace.get(&(kind, namespace)).map_or(&[], Vec::as_slice)
     }
 
-    /// The workloads that a Service, budget or policy may select: those with the rarest label that
-    /// it asks for.
+    /// Returns the workloads that a Service, PodDisruptionBudget or NetworkPolicy may select.
+    ///
+    /// These are the workloads with the rarest label of its selector, so the caller must still
+    /// check the whole selector.
     pub(crate) fn candidates(&self, selector: &'s Object) -> &[Workload<'s>] {
-        let pointer = match selector.kind() {
+        let labels_pointer = match selector.kind() {
             "Service" if map(&selector.json, "/spec/selector").is_empty() => return &[],
             "Service" => "/spec/selector",
             "NetworkPolicy" => "/spec/podSelector/matchLabels",
             _ => "/spec/selector/matchLabels",
         };
-        let wanted = map(&selector.json, pointer)
+        let namespace = selector.namespace();
+
+        // No pod template has the labels that identify one pod of a StatefulSet.
+        let rarest = map(&selector.json, labels_pointer)
             .iter()
-            .filter(|(name, _)| *name != POD_NAME && *name != POD_INDEX);
-        let labels = wanted
+            .filter(|(name, _)| *name != POD_NAME && *name != POD_INDEX)
             .filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)))
-            .map(Some)
-            .chain([None]);
-        let with = |label| {
-            self.workloads.get(&(selector.namespace(), label)).map_or(&[][..], Vec::as_slice)
-        };
-        labels.map(with).min_by_key(|workloads| workloads.len()).unwrap_or_default()
+            .map(|label| self.workloads_with(&LabelKey { namespace, label: Some(label) }))
+            .min_by_key(|workloads| workloads.len());
+        rarest.unwrap_or_else(|| self.workloads_with(&LabelKey { namespace, label: None }))
     }
 
-    /// The objects of a kind that have the workload among their [`Self::candidates`].
+    fn workloads_with(&self, key: &LabelKey<'s>) -> &[Workload<'s>] {
+        self.workloads_by_label.get(key).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the objects of a kind that have the workload among their [`Self::candidates`].
     pub(crate) fn selectors<'i>(
         &'i self,
         kind: &'i str,
         workload: &Workload<'i>,
     ) -> impl Iterator<Item = &'i Object> + use<'i> {
-        let all: &[&Object] =
-            self.selectors.get(&workload.object.borrowed_key()).map_or(&[], Vec::as_slice);
-        all.iter().copied().filter(move |object| object.kind() == kind)
+        let key = workload.object.borrowed_key();
+        let selectors: &[&Object] = self.selectors_by_workload.get(&key).map_or(&[], Vec::as_slice);
+        selectors.iter().copied().filter(move |object| object.kind() == kind)
     }
 }
 
-/// Whether a Service leads to pods of the workload, or to one of them by its name or index.
+/// Whether a Service selects the pods of the workload, or one of them by its name or index.
 pub(crate) fn leads_to(service: &Object, workload: &Workload<'_>) -> bool {
     selector::selects(&service.json["spec"]["selector"], workload.labels())
         || single_pod(service, workload).is_some()
 }
 
-/// The labels of the pod of a StatefulSet that a Service selects by its name or index.
+/// Returns the labels of the one pod of a StatefulSet that a Service selects by its name or index.
+/// Returns `None` for any other Service or workload.
 pub(in crate::manifest) fn single_pod(
     service: &Object,
     workload: &Workload<'_>,
@@ -172,14 +199,15 @@ pub(in crate::manifest) fn single_pod(
         return None;
     }
 
-    // A name shows which StatefulSet is meant, even if it does not have that pod yet.
-    let pods = match wanted.get(POD_NAME) {
-        Some(name) => {
-            vec![workload.labels_of_pod(name.as_str()?.rsplit_once('-')?.1.parse().ok()?)]
+    // A pod name shows which StatefulSet is meant, even if that does not have the pod yet.
+    let labels_of_pods = match wanted.get(POD_NAME) {
+        Some(pod_name) => {
+            let (_, ordinal) = pod_name.as_str()?.rsplit_once('-')?;
+            vec![workload.labels_of_pod(ordinal.parse().ok()?)]
         }
         None => workload.pod_labels(),
     };
-    pods.into_iter().find(|labels| selector::holds(wanted, labels))
+    labels_of_pods.into_iter().find(|labels| selector::holds(wanted, labels))
 }
 
 #[cfg(test)]

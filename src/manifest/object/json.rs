@@ -1,37 +1,37 @@
-//! Short ways to fields of API objects, held as JSON; it changes nothing.
+//! Read-only helpers for the fields of Kubernetes objects that are held as JSON.
 
 use super::pointer::get;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value};
 use std::{collections::BTreeMap, sync::LazyLock};
 
-static NOTHING: LazyLock<Map<String, Value>> = LazyLock::new(Map::new);
+static EMPTY_MAP: LazyLock<Map<String, Value>> = LazyLock::new(Map::new);
 
-/// The text at a JSON pointer; empty where there is none.
+/// Returns the string at a JSON pointer; empty if there is none.
 #[must_use]
 pub fn text<'a>(object: &'a Value, pointer: &str) -> &'a str {
     get(object, pointer).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// The whole number at a JSON pointer.
+/// Returns the integer at a JSON pointer.
 #[must_use]
 pub fn number(object: &Value, pointer: &str) -> Option<i64> {
     get(object, pointer).and_then(Value::as_i64)
 }
 
-/// The list at a JSON pointer; empty where there is none.
+/// Returns the list at a JSON pointer; empty if there is none.
 #[must_use]
 pub fn list<'a>(object: &'a Value, pointer: &str) -> &'a [Value] {
     get(object, pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
-/// The map at a JSON pointer; empty where there is none.
+/// Returns the map at a JSON pointer; empty if there is none.
 #[must_use]
 pub fn map<'a>(object: &'a Value, pointer: &str) -> &'a Map<String, Value> {
-    get(object, pointer).and_then(Value::as_object).unwrap_or(&NOTHING)
+    get(object, pointer).and_then(Value::as_object).unwrap_or(&EMPTY_MAP)
 }
 
-/// The map of texts at a JSON pointer, sorted: labels, selectors.
+/// Returns the string entries of the map at a JSON pointer, such as labels or a selector.
 #[must_use]
 pub fn texts(object: &Value, pointer: &str) -> BTreeMap<String, String> {
     map(object, pointer)
@@ -40,47 +40,56 @@ pub fn texts(object: &Value, pointer: &str) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Adds every text that stands anywhere in a value.
-pub fn every_text<'v>(value: &'v Value, found: &mut Vec<&'v str>) {
+/// Appends every string value at any depth in `value` to `strings`. Keys are not included.
+pub fn every_text<'v>(value: &'v Value, strings: &mut Vec<&'v str>) {
     match value {
-        Value::String(text) => found.push(text),
-        Value::Array(items) => items.iter().for_each(|item| every_text(item, found)),
-        Value::Object(fields) => fields.values().for_each(|field| every_text(field, found)),
+        Value::String(text) => strings.push(text),
+        Value::Array(items) => {
+            for item in items {
+                every_text(item, strings);
+            }
+        }
+        Value::Object(fields) => {
+            for field in fields.values() {
+                every_text(field, strings);
+            }
+        }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
-/// The labels of an object.
+/// Returns `metadata.labels`; empty if there are none.
 #[must_use]
 pub fn labels(object: &Value) -> &Map<String, Value> {
     map(object, "/metadata/labels")
 }
 
-/// The owner that controls the object.
+/// Returns the entry of `metadata.ownerReferences` that controls the object.
 #[must_use]
 pub fn controller(object: &Value) -> Option<&Value> {
     list(object, "/metadata/ownerReferences").iter().find(|owner| owner["controller"] == true)
 }
 
-/// The condition of that type.
+/// Returns the entry of `status.conditions` whose type is `kind`.
 #[must_use]
 pub fn condition<'a>(object: &'a Value, kind: &str) -> Option<&'a Value> {
     list(object, "/status/conditions").iter().find(|condition| condition["type"] == kind)
 }
 
-/// Whether a condition is `True`.
+/// Whether the condition whose type is `kind` has the status `True`.
 #[must_use]
 pub fn holds(object: &Value, kind: &str) -> bool {
     condition(object, kind).is_some_and(|condition| condition["status"] == "True")
 }
 
-/// The bytes that a field has as base64, as a Secret's `data` does; `None` where it is no base64.
+/// Decodes a base64 string, such as a value in a Secret's `data`. Returns `None` if the field is
+/// not valid base64.
 #[must_use]
 pub fn bytes(field: &Value) -> Option<Vec<u8>> {
     STANDARD.decode(field.as_str()?).ok()
 }
 
-/// Whether a field is there and not null.
+/// Whether the field at a JSON pointer exists and is not null.
 #[must_use]
 pub fn has(object: &Value, pointer: &str) -> bool {
     get(object, pointer).is_some_and(|value| !value.is_null())

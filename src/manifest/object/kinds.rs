@@ -1,7 +1,6 @@
-//! Which kinds live in no namespace.
+//! Lists the kinds that are cluster-scoped, which means that their objects have no namespace.
 
-/// Built-in kinds, and those of wide-spread extensions, that a cluster holds once and not once a
-/// namespace.
+/// The cluster-scoped kinds of Kubernetes and of common extensions, sorted for binary search.
 const CLUSTER_SCOPED: &[&str] = &[
     "APIService",
     "CSIDriver",
@@ -44,7 +43,7 @@ const CLUSTER_SCOPED: &[&str] = &[
     "VolumeSnapshotContent",
 ];
 
-/// Whether objects of this kind have no namespace; a kind that nobody knows is taken to have one.
+/// Whether objects of this kind have no namespace. An unknown kind is taken to be namespaced.
 #[must_use]
 pub fn is_cluster_scoped(kind: &str) -> bool {
     CLUSTER_SCOPED.binary_search(&kind).is_ok()

@@ -1,40 +1,61 @@
-//! What a file says, whatever its comments and layout.
+//! Reduces a file to the content that matters, so that two versions compare equal if they differ
+//! only in comments or layout.
 
 use super::{files, yaml};
 use crate::base::root::Root;
 use std::{fs, path::Path, sync::Arc};
 
-/// The content of a file without its comments and, for YAML, its layout; `None` if there is no such
+/// The extensions of languages in which `//` starts a comment.
+const SLASH_COMMENT_EXTENSIONS: [&str; 5] = ["tf", "tfvars", "jsonnet", "libsonnet", "cue"];
+
+/// Returns the content of a file without its comments and, for YAML, without its layout.
+///
+/// A file that cannot be read as text is returned as it is. Returns `None` if there is no such
 /// file.
 pub(crate) fn meaning(file: &Path) -> Option<Vec<u8>> {
-    let has_slashes = file.extension().is_some_and(|own| {
-        ["tf", "tfvars", "jsonnet", "libsonnet", "cue"].iter().any(|known| own == *known)
-    });
-    let code = |text: String| {
-        text.lines()
-            .filter(|line| !line.trim_start().starts_with("//"))
-            .collect::<Vec<_>>()
-            .join("\n")
-    };
-    let text = files::read_text(file, Root::CURRENT)
-        .ok()
-        .map(|text| if has_slashes { code(text) } else { text });
-    text.map(|text| meaning_of_text(&text, files::is_manifest_name(file)).into_bytes())
-        .or_else(|| fs::read(file).ok())
+    let Ok(mut text) = files::read_text(file, Root::CURRENT) else { return fs::read(file).ok() };
+    if has_slash_comments(file) {
+        text = without_lines(&text, |line| line.trim_start().starts_with("//"));
+    }
+    Some(meaning_of_text(&text, files::is_manifest_name(file)).into_bytes())
+}
+
+fn has_slash_comments(file: &Path) -> bool {
+    let Some(extension) = file.extension() else { return false };
+    SLASH_COMMENT_EXTENSIONS.iter().any(|known| extension == *known)
 }
 
 fn meaning_of_text(text: &str, is_yaml: bool) -> String {
-    // A template acts in comments too.
-    if let Some(Ok((mut documents, _))) =
-        (is_yaml && !text.contains("{{")).then(|| yaml::read(text, &Arc::default()))
+    // A template is not parsed, because its actions also run inside YAML comments.
+    if is_yaml
+        && !text.contains("{{")
+        && let Some(json) = canonical_json(text)
     {
-        documents.iter_mut().for_each(|document| document.json.sort_all_objects());
-        return documents.iter().map(|document| document.json.to_string()).collect();
+        return json;
     }
-    let is_comment = |line: &str| {
-        line.is_empty() || line.starts_with('#') && !line.starts_with("#!") && !line.contains("{{")
-    };
-    text.lines().filter(|line| !is_comment(line.trim())).collect::<Vec<_>>().join("\n")
+    without_lines(text, is_blank_or_comment)
+}
+
+/// Returns the YAML documents as JSON with sorted keys, or `None` if the text is not valid YAML.
+fn canonical_json(text: &str) -> Option<String> {
+    let (documents, _remarks) = yaml::read(text, &Arc::default()).ok()?;
+    let mut canonical = String::new();
+    for mut document in documents {
+        document.json.sort_all_objects();
+        canonical.push_str(&document.json.to_string());
+    }
+    Some(canonical)
+}
+
+/// A shebang, or a line with a template action, does not count as a comment.
+fn is_blank_or_comment(line: &str) -> bool {
+    let line = line.trim();
+    let is_comment = line.starts_with('#') && !line.starts_with("#!") && !line.contains("{{");
+    line.is_empty() || is_comment
+}
+
+fn without_lines(text: &str, is_unwanted: impl Fn(&str) -> bool) -> String {
+    text.lines().filter(|line| !is_unwanted(line)).collect::<Vec<_>>().join("\n")
 }
 
 #[cfg(test)]

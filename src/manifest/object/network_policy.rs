@@ -1,33 +1,44 @@
-//! What NetworkPolicies allow. Predictions, the explanations of steps and the local target's packet
-//! filter all ask here.
+//! Decides which connections NetworkPolicies allow.
+//!
+//! Predictions, the explanations of steps and the local target's packet filter all use this
+//! module. A *plugin policy* is one that Kubernetes does not define, such as one of Cilium or
+//! Calico. No run enforces those, so they can leave a connection undecided.
 
 pub(crate) use super::plugin_policy::labels::{NAMESPACE_NAME, Pod};
 pub use super::plugin_policy::traffic::Direction;
 use super::{
+    files,
     json::{self, list, map, text},
     plugin_policy::{
         self,
         labels::{Match, is_added_later},
         traffic::{Effect, Traffic},
     },
-    selector,
+    pointer, selector,
     workload::number,
 };
-use crate::manifest::{Index, Object, Workload};
+use crate::manifest::{Index, Object, Place, Workload};
 use serde_json::{Map, Value, json};
 use std::{ops::RangeInclusive, sync::LazyLock};
 
-/// The cluster's name server as policies find it on kind, k3s and elsewhere.
+const DNS_PORT: u16 = 53;
+
+/// The cluster's DNS pod, with the labels and ports that it has on kind, k3s and elsewhere.
 pub(crate) static NAME_SERVER: LazyLock<Value> = LazyLock::new(|| {
-    json!({ "metadata": { "namespace": "kube-system", "labels": { "k8s-app": "kube-dns" } }, "spec": { "containers": [{ "ports": [
-        { "name": "dns", "containerPort": 53, "protocol": "UDP" }, { "name": "dns-tcp", "containerPort": 53, "protocol": "TCP" }
-    ] }] } })
+    let ports = json!([
+        { "name": "dns", "containerPort": DNS_PORT, "protocol": "UDP" },
+        { "name": "dns-tcp", "containerPort": DNS_PORT, "protocol": "TCP" },
+    ]);
+    json!({
+        "metadata": { "namespace": "kube-system", "labels": { "k8s-app": "kube-dns" } },
+        "spec": { "containers": [{ "ports": ports }] },
+    })
 });
 
 impl Direction {
     pub(crate) const BOTH: [Self; 2] = [Self::Ingress, Self::Egress];
 
-    /// The pointer to the rules of a policy.
+    /// Returns the JSON pointer to a policy's rules for this direction.
     pub(crate) fn rules(self) -> &'static str {
         match self {
             Self::Ingress => "/spec/ingress",
@@ -35,7 +46,7 @@ impl Direction {
         }
     }
 
-    /// The peers of a rule. A rule without any allows all.
+    /// Returns the peers of a rule. A rule without any allows all peers.
     pub(crate) fn peers(self, rule: &Value) -> &[Value] {
         match self {
             Self::Ingress => list(rule, "/from"),
@@ -43,72 +54,82 @@ impl Direction {
         }
     }
 
+    /// Whether a policy restricts this direction. Without `policyTypes`, a policy always restricts
+    /// ingress, and restricts egress if it has egress rules.
     pub(crate) fn is_limited_by(self, policy: &Value) -> bool {
-        let name = if self == Self::Ingress { "Ingress" } else { "Egress" };
-        match list(policy, "/spec/policyTypes") {
-            [] => self == Self::Ingress || !list(policy, self.rules()).is_empty(),
-            types => types
-                .iter()
-                .filter_map(Value::as_str)
-                .any(|written| written.eq_ignore_ascii_case(name)),
+        let policy_types = list(policy, "/spec/policyTypes");
+        if policy_types.is_empty() {
+            return self == Self::Ingress || !list(policy, self.rules()).is_empty();
         }
+
+        let name = if self == Self::Ingress { "Ingress" } else { "Egress" };
+        policy_types.iter().filter_map(Value::as_str).any(|entry| entry.eq_ignore_ascii_case(name))
     }
 }
 
-/// A term of a peer that a pod does not meet.
+/// A reason why a pod does not match the peer of a rule.
 pub(crate) enum Unmet {
     /// The peer has no `namespaceSelector`, and the pod is not in the policy's namespace.
     OwnNamespace,
+    /// The pod's labels do not meet this term of the `podSelector`.
     PodLabel(Term),
+    /// The labels of the pod's namespace do not meet this term of the `namespaceSelector`.
     NamespaceLabel(Term),
 }
 
 /// One requirement of a label selector.
 pub(crate) struct Term {
+    /// The name of the label.
     pub(crate) key: String,
-    /// `app: web`, or `tier Exists`.
+    /// The requirement as it appears in messages: `app: web`, or `tier Exists`.
     pub(crate) text: String,
-    /// The value that the label has.
+    /// The value that the label actually has; `None` if it is not set.
     pub(crate) found: Option<String>,
 }
 
+impl Term {
+    fn new(key: &str, text: String, labels: &Map<String, Value>) -> Self {
+        let found = labels.get(key).and_then(Value::as_str).map(str::to_owned);
+        Self { key: key.to_owned(), text, found }
+    }
+}
+
 impl<'a> Pod<'a> {
-    /// A pod that the manifests would create.
+    /// Describes the pods that the workload would create.
     pub(crate) fn of(set: &Index<'a>, workload: &Workload<'a>) -> Self {
         let namespace = workload.object.namespace();
+        let namespace_object = set.named("Namespace", "", namespace);
         Self {
             namespace,
             labels: workload.labels(),
-            namespace_labels: set
-                .named("Namespace", "", namespace)
-                .map(|object| json::labels(&object.json)),
+            namespace_labels: namespace_object.map(|object| json::labels(&object.json)),
             spec: workload.object.at(&workload.pod_spec()).unwrap_or(&Value::Null),
         }
     }
 
-    /// A `podSelector` that is left out selects every pod.
+    /// Whether a `podSelector` matches this pod. A missing one matches every pod.
     pub(crate) fn is_selected_by(&self, pod_selector: &Value) -> bool {
         pod_selector.is_null() || selector::matches(pod_selector, self.labels)
     }
 
+    /// Whether a NetworkPolicy restricts this pod's connections in this direction.
     pub(crate) fn is_isolated_by(&self, policy: &Value, direction: Direction) -> bool {
-        let is_near = text(policy, "/metadata/namespace") == self.namespace;
-        is_near
+        text(policy, "/metadata/namespace") == self.namespace
             && direction.is_limited_by(policy)
             && self.is_selected_by(&policy["spec"]["podSelector"])
     }
 
-    /// The policies of a set that isolate it.
+    /// Returns the standard NetworkPolicies of a set that isolate this pod.
     pub(crate) fn policies(&self, set: &'a Index<'_>, direction: Direction) -> Vec<&'a Object> {
-        let near = set.of_kind("NetworkPolicy", self.namespace).iter().copied();
-        near.filter(|policy| {
-            !policy.is_plugin_policy() && self.is_isolated_by(&policy.json, direction)
-        })
-        .collect()
+        set.of_kind("NetworkPolicy", self.namespace)
+            .iter()
+            .copied()
+            .filter(|policy| !policy.is_plugin_policy())
+            .filter(|policy| self.is_isolated_by(&policy.json, direction))
+            .collect()
     }
 
-    /// A network plugin's own policy that may select it. Such a policy can allow or deny any of its
-    /// connections in this direction.
+    /// Returns the first of [`Self::plugin_policies`].
     pub(crate) fn plugin_policy<'s>(
         &self,
         set: &Index<'s>,
@@ -117,6 +138,8 @@ impl<'a> Pod<'a> {
         self.plugin_policies(set, direction).first().copied()
     }
 
+    /// Returns the plugin policies that may select this pod. Such a policy can allow or deny any of
+    /// the pod's connections in this direction.
     pub(crate) fn plugin_policies<'s>(
         &self,
         set: &Index<'s>,
@@ -129,64 +152,71 @@ impl<'a> Pod<'a> {
             .collect()
     }
 
-    /// Whether an egress rule of a network plugin's own policy has the port of DNS.
+    /// Whether an egress rule of a plugin policy may allow this pod's DNS queries.
     pub(crate) fn may_get_dns_from_plugin(&self, set: &Index<'_>) -> bool {
-        self.effect_on_dns(set).allows != Match::No
+        self.plugin_effect_on_dns(set).allows != Match::No
     }
 
-    fn effect_on_dns(&self, set: &Index<'_>) -> Effect {
-        let dns = Traffic {
-            direction: Direction::Egress,
-            own: self,
-            peer: None,
-            protocol: "UDP",
-            port: 53,
-        };
-        plugin_policy::effect(&set.plugin_policies, &dns)
-    }
-
+    /// Whether a plugin policy may isolate this pod's egress, while no policy allows DNS.
     fn may_lose_dns_by_plugin(&self, set: &'a Index<'_>) -> bool {
-        let effect = self.effect_on_dns(set);
+        let effect = self.plugin_effect_on_dns(set);
         effect.isolates != Match::No
             && effect.allows == Match::No
             && !may_allow_dns(&self.policies(set, Direction::Egress))
     }
 
-    /// Why a peer with selectors does not stand for this pod. Empty if it does.
+    fn plugin_effect_on_dns(&self, set: &Index<'_>) -> Effect {
+        let dns_query = Traffic {
+            direction: Direction::Egress,
+            own: self,
+            peer: None,
+            protocol: "UDP",
+            port: DNS_PORT,
+        };
+        plugin_policy::effect(&set.plugin_policies, &dns_query)
+    }
+
+    /// Returns the reasons why the selectors of a peer do not match this pod; none if they match.
     pub(crate) fn unmet(&self, peer: &Value, policy_namespace: &str) -> Vec<Unmet> {
         let namespace_selector = &peer["namespaceSelector"];
-        let mut unmet = Vec::new();
+        let mut reasons = Vec::new();
         if namespace_selector.is_null() && self.namespace != policy_namespace {
-            unmet.push(Unmet::OwnNamespace);
+            reasons.push(Unmet::OwnNamespace);
         }
-        unmet.extend(
-            unmet_terms(&peer["podSelector"], self.labels).into_iter().map(Unmet::PodLabel),
-        );
+
+        let pod_terms = unmet_terms(&peer["podSelector"], self.labels);
+        reasons.extend(pod_terms.into_iter().map(Unmet::PodLabel));
+
         if !namespace_selector.is_null() {
+            // The API server labels every namespace with its name.
             let mut labels = self.namespace_labels.cloned().unwrap_or_default();
             labels.insert(NAMESPACE_NAME.into(), self.namespace.into());
-            unmet.extend(
-                unmet_terms(namespace_selector, &labels).into_iter().map(Unmet::NamespaceLabel),
-            );
+            let namespace_terms = unmet_terms(namespace_selector, &labels);
+            reasons.extend(namespace_terms.into_iter().map(Unmet::NamespaceLabel));
         }
-        unmet
+        reasons
     }
 
-    /// Whether a peer stands for this pod. `None` if only a cluster can tell.
-    fn is_peer(&self, peer: &Value, policy_namespace: &str) -> Option<bool> {
+    /// Whether the peer of a rule matches this pod. `Maybe` if that depends on the cluster.
+    fn matches_peer(&self, peer: &Value, policy_namespace: &str) -> Match {
         if !peer["ipBlock"].is_null() || is_added_later(&peer["podSelector"].to_string()) {
-            return None;
+            return Match::Maybe;
         }
-        let unmet = self.unmet(peer, policy_namespace);
-        if unmet.is_empty() {
-            return Some(true);
+
+        let reasons = self.unmet(peer, policy_namespace);
+        if reasons.is_empty() {
+            Match::Yes
+        } else if reasons.iter().any(|reason| self.holds_in_any_cluster(reason)) {
+            Match::No
+        } else {
+            Match::Maybe
         }
-        unmet.iter().any(|term| self.is_certain(term)).then_some(false)
     }
 
-    fn is_certain(&self, unmet: &Unmet) -> bool {
-        match unmet {
-            // Manifests without a namespace may be applied to any.
+    fn holds_in_any_cluster(&self, reason: &Unmet) -> bool {
+        match reason {
+            // If no file defines the namespace, only its name is known. Even that is uncertain for
+            // `default`, because manifests without a namespace may be applied to any.
             Unmet::NamespaceLabel(term) if self.namespace_labels.is_none() => {
                 term.key == NAMESPACE_NAME && self.namespace != "default"
             }
@@ -196,40 +226,37 @@ impl<'a> Pod<'a> {
 
     /// Whether a rule covers this TCP port of the pod.
     pub(crate) fn has_port_in(&self, rule: &Value, port: u16) -> bool {
-        covers(rule, self.spec, "tcp", port)
+        rule_covers_port(rule, self.spec, "tcp", port)
     }
 }
 
-fn unmet_terms(wanted: &Value, labels: &Map<String, Value>) -> Vec<Term> {
-    let term = |key: &str, text| Term {
-        key: key.to_owned(),
-        text,
-        found: labels.get(key).and_then(Value::as_str).map(str::to_owned),
-    };
+/// Returns the terms of a label selector that the labels do not meet.
+fn unmet_terms(label_selector: &Value, labels: &Map<String, Value>) -> Vec<Term> {
     let mut terms = Vec::new();
-    for (key, value) in
-        map(wanted, "/matchLabels").iter().filter(|(key, value)| labels.get(*key) != Some(*value))
-    {
-        terms.push(term(key, format!("{key}: {}", value.as_str().unwrap_or_default())));
+    for (key, value) in map(label_selector, "/matchLabels") {
+        if labels.get(key) != Some(value) {
+            let description = format!("{key}: {}", value.as_str().unwrap_or_default());
+            terms.push(Term::new(key, description, labels));
+        }
     }
-    for expression in list(wanted, "/matchExpressions")
-        .iter()
-        .filter(|expression| !selector::meets(expression, labels))
-    {
-        let key = text(expression, "/key");
-        let values: Vec<&str> =
-            list(expression, "/values").iter().filter_map(Value::as_str).collect();
-        terms.push(term(
-            key,
-            format!("{key} {} {}", text(expression, "/operator"), values.join(", "))
-                .trim_end()
-                .to_owned(),
-        ));
+    for expression in list(label_selector, "/matchExpressions") {
+        if !selector::meets(expression, labels) {
+            let description = describe_expression(expression);
+            terms.push(Term::new(text(expression, "/key"), description, labels));
+        }
     }
     terms
 }
 
-/// That of a port in a rule or in a container.
+/// Formats an entry of `matchExpressions` as `tier In web, api` or `tier Exists`.
+fn describe_expression(expression: &Value) -> String {
+    let key = text(expression, "/key");
+    let operator = text(expression, "/operator");
+    let values: Vec<&str> = list(expression, "/values").iter().filter_map(Value::as_str).collect();
+    format!("{key} {operator} {}", values.join(", ")).trim_end().to_owned()
+}
+
+/// Returns the protocol, in lowercase, of a port in a rule or in a container.
 pub(crate) fn protocol(port: &Value) -> &'static str {
     match text(port, "/protocol") {
         "UDP" => "udp",
@@ -238,61 +265,79 @@ pub(crate) fn protocol(port: &Value) -> &'static str {
     }
 }
 
-/// The numbers that a port of a rule stands for. A name is looked up in the spec of the pod that is
-/// connected to.
-pub(crate) fn port_ranges(port: &Value, destination: &Value) -> Vec<RangeInclusive<u16>> {
-    match &port["port"] {
-        Value::Null => vec![0..=u16::MAX],
-        name @ Value::String(_) => {
-            let containers =
-                list(destination, "/containers").iter().chain(list(destination, "/initContainers"));
-            let declared = containers.flat_map(|container| list(container, "/ports"));
-            let named = declared.filter(|declared| {
-                declared["name"] == *name && protocol(declared) == protocol(port)
-            });
-            named
-                .filter_map(|declared| number(&declared["containerPort"]))
-                .map(|number| number..=number)
-                .collect()
-        }
-        first => Vec::from_iter(
-            number(first).map(|first| first..=number(&port["endPort"]).unwrap_or(first)),
-        ),
+/// Returns the port numbers that an entry in a rule's `ports` stands for. A port name is looked up
+/// in the spec of the pod that receives the connection.
+pub(crate) fn port_ranges(rule_port: &Value, pod_spec: &Value) -> Vec<RangeInclusive<u16>> {
+    let port = &rule_port["port"];
+    if port.is_null() {
+        return vec![0..=u16::MAX];
     }
+    if port.is_string() {
+        return named_port_ranges(port, protocol(rule_port), pod_spec);
+    }
+
+    let Some(first) = number(port) else { return Vec::new() };
+    let last = number(&rule_port["endPort"]).unwrap_or(first);
+    vec![first..=last]
 }
 
-fn covers(rule: &Value, destination: &Value, wanted_protocol: &str, wanted_port: u16) -> bool {
-    let ports = list(rule, "/ports");
-    let mut ranges = ports
+/// Returns a range of one number for each container port with this name and protocol.
+fn named_port_ranges(
+    name: &Value,
+    wanted_protocol: &str,
+    pod_spec: &Value,
+) -> Vec<RangeInclusive<u16>> {
+    let containers = list(pod_spec, "/containers").iter().chain(list(pod_spec, "/initContainers"));
+    containers
+        .flat_map(|container| list(container, "/ports"))
+        .filter(|port| port["name"] == *name && protocol(port) == wanted_protocol)
+        .filter_map(|port| number(&port["containerPort"]))
+        .map(|port_number| port_number..=port_number)
+        .collect()
+}
+
+/// Whether a rule covers a port of the pod with this spec. A rule without ports covers all.
+fn rule_covers_port(rule: &Value, pod_spec: &Value, wanted_protocol: &str, port: u16) -> bool {
+    let rule_ports = list(rule, "/ports");
+    if rule_ports.is_empty() {
+        return true;
+    }
+    rule_ports
         .iter()
-        .filter(|port| protocol(port) == wanted_protocol)
-        .flat_map(|port| port_ranges(port, destination));
-    ports.is_empty() || ranges.any(|range| range.contains(&wanted_port))
+        .filter(|rule_port| protocol(rule_port) == wanted_protocol)
+        .flat_map(|rule_port| port_ranges(rule_port, pod_spec))
+        .any(|range| range.contains(&port))
 }
 
-/// Whether an egress rule of these policies has the port of DNS. Its peers depend on the cluster.
+/// Whether an egress rule of these policies covers the DNS port. Its peers are not checked,
+/// because the right ones depend on the cluster.
 pub(crate) fn may_allow_dns(policies: &[&Object]) -> bool {
-    let mut rules =
-        policies.iter().flat_map(|policy| list(&policy.json, Direction::Egress.rules()));
-    rules.any(|rule| {
-        ["udp", "tcp"].iter().any(|protocol| covers(rule, &NAME_SERVER["spec"], protocol, 53))
-    })
+    policies
+        .iter()
+        .flat_map(|policy| list(&policy.json, Direction::Egress.rules()))
+        .any(rule_covers_dns)
 }
 
-/// What the policies at one end of a connection do with it.
+fn rule_covers_dns(rule: &Value) -> bool {
+    let pod_spec = &NAME_SERVER["spec"];
+    ["udp", "tcp"].iter().any(|protocol| rule_covers_port(rule, pod_spec, protocol, DNS_PORT))
+}
+
+/// The effect on a connection of the policies at one of its ends.
 pub(crate) enum Decision<'a> {
     /// No policy isolates that end.
     Open,
+    /// A rule allows the connection.
     Allowed,
-    /// With the first policy that isolates that end.
+    /// No rule allows the connection. Holds the first policy that isolates that end.
     Denied(&'a Object),
-    /// This policy of a network plugin may decide either way.
+    /// This plugin policy may decide either way.
     LeftToPlugin(&'a Object),
-    /// Nothing shows that it is dropped, and no run can try it. With the reason.
+    /// Nothing shows that the connection is dropped, but no run can test it. Holds the reason.
     Unknown(String),
 }
 
-/// Decides a TCP connection from the manifests: by the server's policies for `Ingress`, by the
+/// Decides a TCP connection from the manifests: by the server's policies for `Ingress`, and by the
 /// client's for `Egress`.
 pub(crate) fn decide<'a>(
     set: &'a Index<'_>,
@@ -305,32 +350,38 @@ pub(crate) fn decide<'a>(
         Direction::Ingress => (server, client),
         Direction::Egress => (client, server),
     };
-    let standard = decide_by_standard_policies(set, direction, own, other, port);
-    let Some(first) = own.plugin_policy(set, direction) else { return standard };
-    let traffic = Traffic { direction, own, peer: Some(other), protocol: "TCP", port };
-    let effect = plugin_policy::effect(&set.plugin_policies, &traffic);
-    let is_allowed = match standard {
-        Decision::Denied(_) if effect.allows == Match::No => return standard,
-        Decision::Allowed => true,
-        Decision::Open if effect.isolates == Match::No => true,
-        _ => effect.allows == Match::Yes,
+    let standard_decision = decide_by_standard_policies(set, direction, own, other, port);
+    let Some(first_plugin_policy) = own.plugin_policy(set, direction) else {
+        return standard_decision;
     };
-    let may_lose_dns = direction == Direction::Egress && own.may_lose_dns_by_plugin(set);
-    let denying = set
-        .plugin_policies
-        .iter()
-        .copied()
-        .find(|policy| plugin_policy::effect(&[*policy], &traffic).denies != Match::No);
-    match denying {
-        None if is_allowed && !may_lose_dns => Decision::Unknown(format!(
-            "{} {} does not seem to block it, but only its network plugin enforces that policy",
-            first.kind(),
-            first.name()
-        )),
-        denying => Decision::LeftToPlugin(denying.unwrap_or(first)),
+
+    let traffic = Traffic { direction, own, peer: Some(other), protocol: "TCP", port };
+    let plugin_effect = plugin_policy::effect(&set.plugin_policies, &traffic);
+    let seems_allowed = match standard_decision {
+        Decision::Denied(_) if plugin_effect.allows == Match::No => return standard_decision,
+        Decision::Allowed => true,
+        Decision::Open if plugin_effect.isolates == Match::No => true,
+        _ => plugin_effect.allows == Match::Yes,
+    };
+
+    for policy in set.plugin_policies.iter().copied() {
+        if plugin_policy::effect(&[policy], &traffic).denies != Match::No {
+            return Decision::LeftToPlugin(policy);
+        }
     }
+
+    let may_lose_dns = direction == Direction::Egress && own.may_lose_dns_by_plugin(set);
+    if !seems_allowed || may_lose_dns {
+        return Decision::LeftToPlugin(first_plugin_policy);
+    }
+    Decision::Unknown(format!(
+        "{} {} does not seem to block it, but only its network plugin enforces that policy",
+        first_plugin_policy.kind(),
+        first_plugin_policy.name()
+    ))
 }
 
+/// Decides by the NetworkPolicies that select `own`. `other` is the other end of the connection.
 fn decide_by_standard_policies<'a>(
     set: &'a Index<'_>,
     direction: Direction,
@@ -340,41 +391,46 @@ fn decide_by_standard_policies<'a>(
 ) -> Decision<'a> {
     let server = if direction == Direction::Ingress { own } else { other };
     let policies = own.policies(set, direction);
-    let Some(&first) = policies.first() else { return Decision::Open };
+    let Some(&first_policy) = policies.first() else { return Decision::Open };
+
     let rules = policies.iter().flat_map(|policy| list(&policy.json, direction.rules()));
-    let mut decision = Decision::Denied(first);
+    let mut decision = Decision::Denied(first_policy);
     for rule in rules.filter(|rule| server.has_port_in(rule, port)) {
-        let answers: Vec<_> =
-            direction.peers(rule).iter().map(|peer| other.is_peer(peer, own.namespace)).collect();
-        if answers.is_empty() || answers.contains(&Some(true)) {
-            return Decision::Allowed;
-        }
-        if answers.contains(&None) {
-            decision = Decision::Unknown("they depend on the cluster's addresses or labels".into());
+        let peers = direction.peers(rule);
+        let best_match = peers.iter().map(|peer| other.matches_peer(peer, own.namespace)).max();
+        match best_match {
+            // A rule without peers allows all of them.
+            None | Some(Match::Yes) => return Decision::Allowed,
+            Some(Match::Maybe) => {
+                let reason = "they depend on the cluster's addresses or labels";
+                decision = Decision::Unknown(reason.into());
+            }
+            Some(Match::No) => {}
         }
     }
     decision
 }
 
-/// The network plugin's own policy, at either end, that may drop a connection between the pods of
-/// two workloads.
+/// Returns a plugin policy, at either end, that may drop a connection between the pods of two
+/// workloads.
 pub(crate) fn left_to_plugin<'a>(
     set: &'a Index<'a>,
     client: &Workload<'a>,
     server: &Workload<'a>,
     port: u16,
 ) -> Option<&'a Object> {
+    let client_pod = Pod::of(set, client);
+    let server_pod = Pod::of(set, server);
     for direction in Direction::BOTH {
-        if let Decision::LeftToPlugin(policy) =
-            decide(set, direction, &Pod::of(set, client), &Pod::of(set, server), port)
-        {
+        let decision = decide(set, direction, &client_pod, &server_pod, port);
+        if let Decision::LeftToPlugin(policy) = decision {
             return Some(policy);
         }
     }
     None
 }
 
-/// Why a network plugin's own policy leaves a connection undecided.
+/// Returns the message that explains why a plugin policy leaves a connection undecided.
 pub(crate) fn not_evaluated(policy: &Object) -> String {
     format!(
         "the effect of {} {} is unknown, because only its network plugin evaluates it",
@@ -383,23 +439,26 @@ pub(crate) fn not_evaluated(policy: &Object) -> String {
     )
 }
 
-/// The line of `commonLabels` or `labels` that adds this label to the selector at a pointer.
+/// Returns the line of a kustomization's `commonLabels` or `labels` that adds `label` to one of the
+/// policy's selectors. Returns `None` if the label is written in the selector itself.
 pub(crate) fn added_by_kustomization(
     policy: &Object,
-    selector: &str,
+    selector_pointer: &str,
     label: &str,
-) -> Option<crate::manifest::Place> {
-    let labels = format!("{selector}/matchLabels");
-    let place = policy.place_of(&super::pointer::join(&labels, label));
-    (super::files::is_kustomization_file(&place.file)
-        && place.file != policy.place_of(&labels).file)
-        .then_some(place)
+) -> Option<Place> {
+    let match_labels = format!("{selector_pointer}/matchLabels");
+    let label_place = policy.place_of(&pointer::join(&match_labels, label));
+    let is_added = files::is_kustomization_file(&label_place.file)
+        && label_place.file != policy.place_of(&match_labels).file;
+    is_added.then_some(label_place)
 }
 
-/// The advice for such a label. The API server refuses a change to the selector of a workload.
-pub(crate) const FIX_FOR_ADDED_LABEL: &str = "Add the labels with kustomize's `labels`, without `includeSelectors`, so that they stay out \
-     of the policy. First copy them into the selectors and pod labels of deployed workloads and \
-     into the selectors of their Services: the selector of a workload cannot change.";
+/// The advice for a label that [`added_by_kustomization`] finds. It has a second sentence because
+/// the API server refuses a change to the selector of a workload.
+pub(crate) const FIX_FOR_ADDED_LABEL: &str = "\
+    Add the labels with kustomize's `labels`, without `includeSelectors`, so that they stay out \
+    of the policy. First copy them into the selectors and pod labels of deployed workloads and \
+    into the selectors of their Services: the selector of a workload cannot change.";
 
 #[cfg(test)]
 mod tests {

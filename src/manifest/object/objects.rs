@@ -1,5 +1,7 @@
-//! Turns documents into objects as the API server would see them: lists opened, namespaces filled
-//! in, the last of two equals kept.
+//! Turns YAML documents into the objects that `kubectl apply` would send to the API server.
+//!
+//! Lists are unpacked, namespaces are filled in, and of several definitions of one object only one
+//! is kept. A remark records what was left out.
 
 use super::{
     json::{controller, text},
@@ -7,11 +9,11 @@ use super::{
 };
 use crate::manifest::{ManifestError, ManifestSet, Object, ObjectKey, Place};
 use serde_json::{Value, json};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// What an API server writes into an object; `kubectl get -o yaml` exports it, and an apply does
-/// not set it.
-const OF_THE_SERVER: &[&str] = &[
+/// The fields that an API server writes. `kubectl get -o yaml` exports them, but an apply does not
+/// set them.
+const SERVER_MANAGED_FIELDS: &[&str] = &[
     "/status",
     "/metadata/creationTimestamp",
     "/metadata/generation",
@@ -22,208 +24,276 @@ const OF_THE_SERVER: &[&str] = &[
     "/metadata/annotations/kubectl.kubernetes.io~1last-applied-configuration",
 ];
 
-/// The object as its sender decides it. An API server reads over line breaks in a Secret's base64,
-/// which a block scalar brings along, and keeps none of them: taken out here, so that code that
-/// decodes or redacts a Secret meets only the one form.
-fn as_sent(mut json: Value) -> Value {
-    for pointer in OF_THE_SERVER {
-        pointer::remove(&mut json, pointer);
+const NAMESPACE_FIELD: &str = "/metadata/namespace";
+const OWNERS_FIELD: &str = "/metadata/ownerReferences";
+
+impl ManifestSet {
+    /// Adds a document to the set, or each of its items if it is a list. A document that is not a
+    /// Kubernetes object is left out with a remark.
+    pub(in crate::manifest) fn take_in(&mut self, document: Object) -> Result<(), ManifestError> {
+        let is_list =
+            document.kind().ends_with("List") && document.at("/items").is_some_and(Value::is_array);
+        if is_list {
+            for (item_pointer, item) in document.items_at("/items") {
+                self.take_in(list_item(&document, &item_pointer, item))?;
+            }
+            return Ok(());
+        }
+
+        match reason_to_skip(&document)? {
+            Some(reason) => self.remark(document.place, reason),
+            None => self.objects.push(Object { json: as_applied(document.json), ..document }),
+        }
+        Ok(())
     }
+
+    /// Finishes the set after its last document: fills in namespaces, and removes duplicates and
+    /// the objects that controllers create.
+    pub(in crate::manifest) fn settle(&mut self) {
+        self.apply_default_namespaces();
+        self.remove_controlled_objects();
+        self.remove_replaced_definitions();
+    }
+
+    /// Gives each object the namespace that `kubectl apply` would give it.
+    fn apply_default_namespaces(&mut self) {
+        let custom_kinds = cluster_scoped_custom_kinds(&self.objects);
+
+        for object in &mut self.objects {
+            let is_cluster_scoped =
+                kinds::is_cluster_scoped(object.kind()) || custom_kinds.contains(object.kind());
+            if is_cluster_scoped && object.at(NAMESPACE_FIELD).is_some() {
+                let remark = format!("a {} has no namespace: the field is ignored", object.kind());
+                self.remarks.push((object.place_of(NAMESPACE_FIELD), remark));
+                pointer::remove(&mut object.json, NAMESPACE_FIELD);
+            } else if !is_cluster_scoped && object.namespace().is_empty() {
+                pointer::set(&mut object.json, NAMESPACE_FIELD, json!("default"));
+            }
+        }
+    }
+
+    /// Removes the objects that a controller in the set creates, such as the pods that
+    /// `kubectl get all` exports beside their Deployment.
+    fn remove_controlled_objects(&mut self) {
+        if self.objects.iter().all(|object| object.at(OWNERS_FIELD).is_none()) {
+            return;
+        }
+
+        let keys: BTreeSet<ObjectKey> = self.objects.iter().map(Object::key).collect();
+        let removed: Vec<Object> =
+            self.objects.extract_if(.., |object| has_controller_among(object, &keys)).collect();
+
+        // An owner has another UID in each cluster.
+        for object in &mut self.objects {
+            pointer::remove(&mut object.json, OWNERS_FIELD);
+        }
+
+        if let [first, others @ ..] = removed.as_slice() {
+            let more = match others.len() {
+                0 => String::new(),
+                count => format!(" and {count} more"),
+            };
+            let remark = format!("left out, since their owners create them: {}{more}", first.key());
+            self.remark(first.place.clone(), remark);
+        }
+    }
+
+    /// Keeps one definition of each object. A removed definition gets a remark only if it differs
+    /// from the one that is kept.
+    fn remove_replaced_definitions(&mut self) {
+        let replacements = find_replacements(&self.objects);
+
+        for (&replaced_index, &kept_index) in &replacements {
+            let replaced = &self.objects[replaced_index];
+            let kept = &self.objects[kept_index];
+            if kept.json != replaced.json {
+                self.remarks.push((replaced.place.clone(), replacement_remark(replaced, kept)));
+            }
+        }
+
+        let mut index = 0;
+        self.objects.retain(|_| {
+            let is_replaced = replacements.contains_key(&index);
+            index += 1;
+            !is_replaced
+        });
+    }
+
+    /// Returns the remarks about definitions of this object that another definition replaces.
+    ///
+    /// They are recognized by their text, because the fields of [`ManifestSet`] are released API
+    /// and none is meant for them.
+    pub(crate) fn replaced_definitions(
+        &self,
+        key: &ObjectKey,
+    ) -> impl Iterator<Item = &(Place, String)> {
+        let prefix = replacement_remark_prefix(key);
+        self.remarks.iter().filter(move |(_, remark)| remark.starts_with(&prefix))
+    }
+}
+
+/// Makes an object of one item of a list. The items of a typed list, such as `PodList`, get their
+/// `apiVersion` and `kind` from the list.
+fn list_item(list: &Object, item_pointer: &str, item: &Value) -> Object {
+    let mut json = item.clone();
+    let item_kind = list.kind().trim_end_matches("List");
+    if let Value::Object(fields) = &mut json
+        && !item_kind.is_empty()
+    {
+        fields.entry("apiVersion").or_insert_with(|| json!(list.api_version()));
+        fields.entry("kind").or_insert_with(|| json!(item_kind));
+    }
+
+    let prefix = format!("{item_pointer}/");
+    let places = list
+        .places
+        .range(prefix.clone()..)
+        .take_while(|(pointer, _)| pointer.starts_with(&prefix))
+        .map(|(pointer, place)| (pointer[item_pointer.len()..].to_owned(), place.clone()))
+        .collect();
+    Object { json, places, place: list.place_of(item_pointer) }
+}
+
+/// Returns the remark for a document that is not meant for Kubernetes, or `None` for an object.
+/// Fails for an object that kubectl would refuse.
+fn reason_to_skip(document: &Object) -> Result<Option<&'static str>, ManifestError> {
+    let version = document.api_version();
+    let kind = document.kind();
+    if let Some(meant) = schema::meant_kind(version, kind) {
+        let words = format!("{version} has no kind {kind}: write {meant}");
+        return Err(ManifestError::NotAnObject { place: document.place_of("/kind"), words });
+    }
+
+    let refusal = |words| ManifestError::NotAnObject { place: document.place.clone(), words };
+    if version.is_empty() && kind.is_empty() {
+        return Ok(Some("no object of Kubernetes (it has neither apiVersion nor kind): left out"));
+    }
+    if version.is_empty() {
+        return Err(refusal(format!("{kind}: apiVersion not set")));
+    }
+    if kind.is_empty() {
+        if document.place.file.file_name().is_some_and(|name| name == "Chart.yaml") {
+            return Ok(Some("a Helm chart's description: left out"));
+        }
+        return Err(refusal("kind not set".to_owned()));
+    }
+
+    if document.at("/metadata").is_none() && !is_built_in(version) {
+        return Ok(Some("a tool's configuration (it has no metadata): left out"));
+    }
+    Ok(None)
+}
+
+/// Removes the fields that the server manages, and the line breaks in a Secret's base64.
+///
+/// A YAML block scalar brings such line breaks, and an API server accepts and drops them. Dropping
+/// them here means that code which decodes or redacts a Secret sees only one form.
+fn as_applied(mut json: Value) -> Value {
+    for field in SERVER_MANAGED_FIELDS {
+        pointer::remove(&mut json, field);
+    }
+
     if json["kind"] == "Secret"
         && let Some(Value::Object(data)) = json.get_mut("data")
     {
         for value in data.values_mut() {
-            if let Value::String(text) = value {
-                text.retain(|letter| !matches!(letter, '\r' | '\n'));
+            if let Value::String(encoded) = value {
+                encoded.retain(|character| !matches!(character, '\r' | '\n'));
             }
         }
     }
     json
 }
 
-impl ManifestSet {
-    /// Takes in a document. What is no object of Kubernetes is remarked upon and left out.
-    pub(in crate::manifest) fn take_in(&mut self, document: Object) -> Result<(), ManifestError> {
-        let (version, kind) = (document.api_version(), document.kind());
-        if kind.ends_with("List") && document.at("/items").is_some_and(Value::is_array) {
-            let of = kind.trim_end_matches("List");
-            for (above, item) in document.items_at("/items") {
-                let mut json = item.clone();
-                if let (Value::Object(map), false) = (&mut json, of.is_empty()) {
-                    map.entry("apiVersion").or_insert_with(|| json!(version));
-                    map.entry("kind").or_insert_with(|| json!(of));
-                }
-                let below = format!("{above}/");
-                let places = document
-                    .places
-                    .range(below.clone()..)
-                    .take_while(|(pointer, _)| pointer.starts_with(&below));
-                let places = places
-                    .map(|(pointer, place)| (pointer[above.len()..].to_owned(), place.clone()))
-                    .collect();
-                self.take_in(Object { json, places, place: document.place_of(&above) })?;
-            }
-            return Ok(());
-        }
-        if let Some(meant) = schema::meant_kind(version, kind) {
-            let words = format!("{version} has no kind {kind}: write {meant}");
-            return Err(ManifestError::NotAnObject { place: document.place_of("/kind"), words });
-        }
-        let is_chart = document.place.file.file_name().is_some_and(|name| name == "Chart.yaml");
-        let refused = |words: String| {
-            Err(ManifestError::NotAnObject { place: document.place.clone(), words })
-        };
-        let words = match (document.json.is_object(), version.is_empty(), kind.is_empty()) {
-            (false, ..) | (_, true, true) => {
-                "no object of Kubernetes (it has neither apiVersion nor kind): left out"
-            }
-            (_, false, true) if is_chart => "a Helm chart's description: left out",
-            (_, true, false) => return refused(format!("{kind}: apiVersion not set")),
-            (_, false, true) => return refused("kind not set".to_owned()),
-            _ if document.at("/metadata").is_none() && !is_built_in(version) => {
-                "a tool's configuration (it has no metadata): left out"
-            }
-            _ => {
-                self.objects.push(Object { json: as_sent(document.json), ..document });
-                return Ok(());
-            }
-        };
-        self.remark(document.place, words);
-        Ok(())
-    }
-
-    /// Gives each object the namespace that apply would give it, and keeps the last of two with the
-    /// same key.
-    pub(in crate::manifest) fn settle(&mut self) {
-        let defined: BTreeSet<String> = self
-            .objects
-            .iter()
-            .filter(|object| {
-                object.kind() == "CustomResourceDefinition"
-                    && object.str_at("/spec/scope") == Some("Cluster")
-            })
-            .filter_map(|object| object.str_at("/spec/names/kind").map(ToOwned::to_owned))
-            .collect();
-        for object in &mut self.objects {
-            let cluster_scoped =
-                kinds::is_cluster_scoped(object.kind()) || defined.contains(object.kind());
-            let given =
-                object.str_at("/metadata/namespace").is_some_and(|namespace| !namespace.is_empty());
-            if cluster_scoped && object.at("/metadata/namespace").is_some() {
-                let place = object.place_of("/metadata/namespace");
-                self.remarks.push((
-                    place,
-                    format!("a {} has no namespace: the field is ignored", object.kind()),
-                ));
-                pointer::remove(&mut object.json, "/metadata/namespace");
-            } else if !cluster_scoped && !given {
-                pointer::set(&mut object.json, "/metadata/namespace", json!("default"));
-            }
-        }
-        self.leave_out_the_owned();
-        self.keep_the_last();
-    }
-
-    /// Leaves out what a controller of the set creates, such as the pods that `kubectl get all`
-    /// exports beside their Deployment.
-    fn leave_out_the_owned(&mut self) {
-        if self.objects.iter().all(|object| object.at("/metadata/ownerReferences").is_none()) {
-            return;
-        }
-        let keys: BTreeSet<ObjectKey> = self.objects.iter().map(Object::key).collect();
-        let is_created = |object: &Object| {
-            let Some(owner) = controller(&object.json) else { return false };
-            let (kind, name) = (text(owner, "/kind"), text(owner, "/name"));
-            // What an operator made is all that there is of it: operators do not run here.
-            if !is_built_in(text(owner, "/apiVersion")) {
-                return false;
-            }
-            let key = |kind: &str, name: &str| ObjectKey {
-                kind: kind.into(),
-                namespace: object.namespace().into(),
-                name: name.into(),
-            };
-            // The ReplicaSet between a pod and its Deployment may not be in the set; it has the
-            // Deployment's name and a hash.
-            let deployment = name
-                .rsplit_once('-')
-                .filter(|_| kind == "ReplicaSet")
-                .map(|(name, _)| key("Deployment", name));
-            keys.contains(&key(kind, name))
-                || deployment.is_some_and(|deployment| keys.contains(&deployment))
-        };
-        let (created, kept): (Vec<_>, Vec<_>) =
-            std::mem::take(&mut self.objects).into_iter().partition(is_created);
-        self.objects = kept;
-        // An owner has another identity in each cluster.
-        for object in &mut self.objects {
-            pointer::remove(&mut object.json, "/metadata/ownerReferences");
-        }
-        if let [first, more @ ..] = created.as_slice() {
-            let more =
-                if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
-            self.remark(
-                first.place.clone(),
-                format!("left out, since their owners create them: {}{more}", first.key()),
-            );
-        }
-    }
-
-    /// The remarks on the definitions of an object that another one replaces. The released set has
-    /// no other field for them.
-    pub(crate) fn replaced_definitions(
-        &self,
-        key: &ObjectKey,
-    ) -> impl Iterator<Item = &(Place, String)> {
-        let start = defined_again(key);
-        self.remarks.iter().filter(move |(_, words)| words.starts_with(&start))
-    }
-
-    /// Keeps the last of objects with the same key, as a cluster does, and none of a sub-folder,
-    /// which may be an old copy; said only where they differ.
-    fn keep_the_last(&mut self) {
-        let keys: Vec<_> =
-            self.objects.iter().map(|object| (object.group(), object.borrowed_key())).collect();
-        let depth = |index: usize| self.objects[index].place.file.components().count();
-        let mut last: HashMap<_, usize> = HashMap::with_capacity(keys.len());
-        for (index, key) in keys.iter().enumerate() {
-            let kept = last.entry(key).or_insert(index);
-            if index != *kept && depth(index) <= depth(*kept) {
-                *kept = index;
-            }
-        }
-        if last.len() == keys.len() {
-            return;
-        }
-        let is_kept: Vec<bool> = keys
-            .iter()
-            .enumerate()
-            .map(|(index, key @ (_, (.., name)))| name.is_empty() || last[key] == index)
-            .collect();
-        for (index, object) in self.objects.iter().enumerate().filter(|(index, _)| !is_kept[*index])
-        {
-            let kept = &self.objects[last[&keys[index]]];
-            if kept.json != object.json {
-                let is_above = depth(last[&keys[index]]) < depth(index);
-                let why = if is_above {
-                    "that one is applied, because `kubectl apply` skips subfolders"
-                } else {
-                    "the last one is applied, as with `kubectl apply`"
-                };
-                let words = format!("{}{}: {why}", defined_again(&object.key()), kept.place);
-                self.remarks.push((object.place.clone(), words));
-            }
-        }
-        let mut is_kept = is_kept.into_iter();
-        self.objects.retain(|_| is_kept.next() == Some(true));
-    }
+/// Returns the kinds that CustomResourceDefinitions among the objects define as cluster-scoped.
+fn cluster_scoped_custom_kinds(objects: &[Object]) -> BTreeSet<String> {
+    objects
+        .iter()
+        .filter(|object| object.kind() == "CustomResourceDefinition")
+        .filter(|definition| definition.str_at("/spec/scope") == Some("Cluster"))
+        .filter_map(|definition| definition.str_at("/spec/names/kind"))
+        .map(str::to_owned)
+        .collect()
 }
 
-fn defined_again(key: &ObjectKey) -> String {
+/// Whether the object's controller is a built-in one, and is among `keys`.
+fn has_controller_among(object: &Object, keys: &BTreeSet<ObjectKey>) -> bool {
+    let Some(owner) = controller(&object.json) else { return false };
+    // Operators do not run here, so nothing would create their objects again.
+    if !is_built_in(text(owner, "/apiVersion")) {
+        return false;
+    }
+
+    let owner_key = ObjectKey {
+        kind: text(owner, "/kind").to_owned(),
+        namespace: object.namespace().to_owned(),
+        name: text(owner, "/name").to_owned(),
+    };
+    // The ReplicaSet between a pod and its Deployment may not be in the set.
+    keys.contains(&owner_key)
+        || deployment_of_replica_set(&owner_key).is_some_and(|key| keys.contains(&key))
+}
+
+/// A ReplicaSet has the name of its Deployment and a hash. Returns `None` for any other kind.
+fn deployment_of_replica_set(key: &ObjectKey) -> Option<ObjectKey> {
+    if key.kind != "ReplicaSet" {
+        return None;
+    }
+    let (name, _hash) = key.name.rsplit_once('-')?;
+    Some(ObjectKey {
+        kind: "Deployment".to_owned(),
+        namespace: key.namespace.clone(),
+        name: name.to_owned(),
+    })
+}
+
+/// Maps the index of each replaced definition to the index of the definition that is kept.
+///
+/// The last definition wins, as in a cluster, unless it is in a deeper folder: a subfolder may
+/// hold an old copy. Objects without a name never replace each other.
+fn find_replacements(objects: &[Object]) -> BTreeMap<usize, usize> {
+    let keys: Vec<_> =
+        objects.iter().map(|object| (object.group(), object.borrowed_key())).collect();
+
+    let mut kept_by_key: HashMap<_, usize> = HashMap::with_capacity(keys.len());
+    for (index, key) in keys.iter().enumerate() {
+        let kept = kept_by_key.entry(key).or_insert(index);
+        if index != *kept && file_depth(&objects[index]) <= file_depth(&objects[*kept]) {
+            *kept = index;
+        }
+    }
+    if kept_by_key.len() == keys.len() {
+        return BTreeMap::new();
+    }
+
+    let mut replacements = BTreeMap::new();
+    for (index, key) in keys.iter().enumerate() {
+        let kept = kept_by_key[key];
+        if kept != index && !objects[index].name().is_empty() {
+            replacements.insert(index, kept);
+        }
+    }
+    replacements
+}
+
+fn file_depth(object: &Object) -> usize {
+    object.place.file.components().count()
+}
+
+fn replacement_remark(replaced: &Object, kept: &Object) -> String {
+    let reason = if file_depth(kept) < file_depth(replaced) {
+        "that one is applied, because `kubectl apply` skips subfolders"
+    } else {
+        "the last one is applied, as with `kubectl apply`"
+    };
+    format!("{}{}: {reason}", replacement_remark_prefix(&replaced.key()), kept.place)
+}
+
+fn replacement_remark_prefix(key: &ObjectKey) -> String {
     format!("{key} is defined again at ")
 }
 
-/// Whether an `apiVersion` is of the API server itself, and no operator's or other tool's.
+/// Whether an `apiVersion` belongs to Kubernetes itself, and not to an operator or another tool.
 #[must_use]
 pub fn is_built_in(api_version: &str) -> bool {
     match api_version.split_once('/') {

@@ -1,23 +1,25 @@
-//! JSON pointers (RFC 6901) over `serde_json::Value`; it knows no Kubernetes.
+//! JSON pointers (RFC 6901) for `serde_json::Value`. Nothing here is specific to Kubernetes.
+//!
+//! A pointer such as `/spec/containers/0` consists of tokens, each a map key or a list index.
 
 use serde_json::Value;
 
-/// Comparing so many keys is faster than hashing one.
+/// In a map with at most this many keys, a linear search is faster than hashing.
 pub(in crate::manifest) const FEW_KEYS: usize = 16;
 
-/// A key as it stands in a pointer.
+/// Turns a key into a token: `~` becomes `~0`, and `/` becomes `~1`.
 #[must_use]
 pub fn escape(key: &str) -> String {
     key.replace('~', "~0").replace('/', "~1")
 }
 
-/// The opposite of [`escape`].
+/// Turns a token back into a key. This is the opposite of [`escape`].
 #[must_use]
 pub fn unescape(token: &str) -> String {
     token.replace("~1", "/").replace("~0", "~")
 }
 
-/// A pointer one step further down.
+/// Returns the pointer to the field `key` of the value at `pointer`.
 #[must_use]
 pub fn join(pointer: &str, key: &str) -> String {
     let mut joined = String::with_capacity(pointer.len() + 1 + key.len()) + pointer;
@@ -25,6 +27,7 @@ pub fn join(pointer: &str, key: &str) -> String {
     joined
 }
 
+/// Like [`join`], but in place.
 pub(in crate::manifest) fn push(pointer: &mut String, key: &str) {
     pointer.push('/');
     if plain_length(key) == key.len() {
@@ -34,130 +37,160 @@ pub(in crate::manifest) fn push(pointer: &mut String, key: &str) {
     }
 }
 
-/// The pointer to an item of a list.
+/// Returns the pointer to an item of the list at the pointer `list`.
 pub(in crate::manifest) fn item(list: &str, index: usize) -> String {
     let mut joined = String::with_capacity(list.len() + "/99".len()) + list;
     push_index(&mut joined, index);
     joined
 }
 
+/// Like [`item`], but in place.
 pub(in crate::manifest) fn push_index(pointer: &mut String, index: usize) {
+    // A single digit needs no allocation.
     match "0123456789".get(index..=index) {
         Some(digit) => push(pointer, digit),
         None => push(pointer, &index.to_string()),
     }
 }
 
-/// The bytes before the first `/` or `~`. Keys are too short for `str::find` to pay off.
+/// Returns the number of bytes before the first `/` or `~`. Keys are too short for `str::find` to
+/// pay off.
 fn plain_length(text: &str) -> usize {
-    let (bytes, mut length) = (text.as_bytes(), 0);
+    let bytes = text.as_bytes();
+    let mut length = 0;
     while length < bytes.len() && !matches!(bytes[length], b'/' | b'~') {
         length += 1;
     }
     length
 }
 
-/// The pointer one step further up; `None` at the root.
+/// Returns the pointer without its last token; `None` for the root.
 #[must_use]
 pub fn parent(pointer: &str) -> Option<&str> {
-    pointer.rfind('/').map(|at| &pointer[..at])
+    pointer.rfind('/').map(|last_slash| &pointer[..last_slash])
 }
 
-/// As Kubernetes writes it in messages: `spec.containers[0].image`.
+/// Formats a pointer as Kubernetes does in messages: `spec.containers[0].image`. `value` shows
+/// which tokens are list indices.
 #[must_use]
 pub fn dotted(value: &Value, pointer: &str) -> String {
-    let mut words = String::new();
-    let mut here = Some(value);
+    let mut path = String::new();
+    let mut current = Some(value);
     for token in pointer.split('/').skip(1) {
         let key = unescape(token);
-        if matches!(here, Some(Value::Array(_))) {
-            words.push_str(&format!("[{key}]"));
+        if matches!(current, Some(Value::Array(_))) {
+            path.push_str(&format!("[{key}]"));
         } else {
-            if !words.is_empty() {
-                words.push('.');
+            if !path.is_empty() {
+                path.push('.');
             }
-            words.push_str(&key);
+            path.push_str(&key);
         }
-        here = here.and_then(|value| step(value, &key));
+        current = current.and_then(|value| child(value, &key));
     }
-    words
+    path
 }
 
-/// As [`Value::pointer`], which copies each token twice.
+/// Returns the value at a pointer. Faster than [`Value::pointer`], which copies each token twice.
 pub(crate) fn get<'v>(root: &'v Value, pointer: &str) -> Option<&'v Value> {
-    let (mut value, mut rest) = (root, pointer);
+    let mut value = root;
+    let mut rest = pointer;
     while let [b'/', ..] = rest.as_bytes() {
         let tokens = &rest[1..];
-        let (token, below) = tokens.split_at(plain_length(tokens));
-        if let [b'~', ..] = below.as_bytes() {
-            return tokens.split('/').try_fold(value, |value, token| step(value, &unescape(token)));
+        let (token, after_token) = tokens.split_at(plain_length(tokens));
+        if let [b'~', ..] = after_token.as_bytes() {
+            return get_with_escapes(value, tokens);
         }
-        (value, rest) = (step(value, token)?, below);
+        value = child(value, token)?;
+        rest = after_token;
     }
+    // Text is left only if the pointer does not begin with a slash, which makes it invalid.
     rest.is_empty().then_some(value)
 }
 
-fn step<'v>(value: &'v Value, key: &str) -> Option<&'v Value> {
-    match value {
-        Value::Object(_) => field(value, key),
-        _ if key.starts_with(['+', '0']) && key.len() > 1 => None,
-        _ => value.get(key.parse::<usize>().ok()?),
+/// The slow path of [`get`], for tokens that must be unescaped. `tokens` has no leading slash.
+fn get_with_escapes<'v>(root: &'v Value, tokens: &str) -> Option<&'v Value> {
+    let mut value = root;
+    for token in tokens.split('/') {
+        value = child(value, &unescape(token))?;
     }
+    Some(value)
 }
 
-/// A field of a map.
+/// Returns the field of a map, or the item of a list, that `key` names.
+fn child<'v>(value: &'v Value, key: &str) -> Option<&'v Value> {
+    if value.is_object() {
+        return field(value, key);
+    }
+    // RFC 6901 allows neither a sign nor leading zeros in an index.
+    if key.starts_with(['+', '0']) && key.len() > 1 {
+        return None;
+    }
+    value.get(key.parse::<usize>().ok()?)
+}
+
+/// Returns a field of a map; `None` if it is missing or `value` is not a map.
 #[inline]
 pub(in crate::manifest) fn field<'v>(value: &'v Value, key: &str) -> Option<&'v Value> {
     let fields = value.as_object()?;
     if fields.len() > FEW_KEYS {
         return fields.get(key);
     }
-    for (own, value) in fields {
-        if own == key {
+    // This is a linear search: see `FEW_KEYS`.
+    for (name, value) in fields {
+        if name == key {
             return Some(value);
         }
     }
     None
 }
 
-/// Puts a value at a pointer, making the maps above it where they are missing; `-` as last token
-/// appends to a list.
+/// Sets the value at a pointer, and creates missing maps above it. The token `-` appends to a list.
 ///
-/// Gives `false`, and changes nothing, where the pointer leads through something that is neither
-/// map nor list, or where the value is there already.
+/// Returns `false`, and changes nothing, if the value is already there, or if the pointer leads
+/// through something that is neither a map nor a list.
 pub fn set(root: &mut Value, pointer: &str, value: Value) -> bool {
     if get(root, pointer) == Some(&value) {
         return false;
     }
-    let mut here = root;
+
+    // Once one level had to be created, all deeper ones can be created too. So if this fails, it
+    // has changed nothing.
+    let mut current = root;
     for token in pointer.split('/').skip(1) {
-        if here.is_null() {
-            *here = Value::Object(serde_json::Map::new());
-        }
-        // Below something that is made here the rest can be made too: a way that ends has changed
-        // nothing.
-        let next = match here {
-            Value::Object(map) => Some(map.entry(unescape(token)).or_insert(Value::Null)),
-            Value::Array(items) => {
-                let index = if token == "-" { Some(items.len()) } else { token.parse().ok() };
-                if index == Some(items.len()) {
-                    items.push(Value::Null);
-                }
-                index.and_then(|index| items.get_mut(index))
-            }
-            _ => None,
-        };
-        let Some(next) = next else { return false };
-        here = next;
+        let Some(next) = child_or_insert(current, token) else { return false };
+        current = next;
     }
-    *here = value;
+    *current = value;
     true
 }
 
-/// Takes a map's entry or a list's item away and gives it back.
+/// Returns the field or item that `token` names, and inserts it as null if it is missing. A parent
+/// that is null becomes a map, and a list can only grow at its end.
+fn child_or_insert<'v>(parent: &'v mut Value, token: &str) -> Option<&'v mut Value> {
+    if parent.is_null() {
+        *parent = Value::Object(serde_json::Map::new());
+    }
+    match parent {
+        Value::Object(map) => Some(map.entry(unescape(token)).or_insert(Value::Null)),
+        Value::Array(items) => {
+            let index: usize = if token == "-" { items.len() } else { token.parse().ok()? };
+            if index == items.len() {
+                items.push(Value::Null);
+            }
+            items.get_mut(index)
+        }
+        _ => None,
+    }
+}
+
+/// Removes the map entry or list item at a pointer, and returns its value.
 pub fn remove(root: &mut Value, pointer: &str) -> Option<Value> {
-    let (above, token) = get(root, pointer).and_then(|_| pointer.rsplit_once('/'))?;
-    match root.pointer_mut(above)? {
+    // There is nothing to do unless the value exists.
+    get(root, pointer)?;
+
+    let (parent_pointer, token) = pointer.rsplit_once('/')?;
+    match root.pointer_mut(parent_pointer)? {
         Value::Object(map) => map.shift_remove(&unescape(token)),
         Value::Array(items) => {
             let index: usize = token.parse().ok()?;

@@ -1,9 +1,9 @@
-//! Amounts as Kubernetes writes them: `128Mi`, `0.5`, `1e3`, `250m`.
+//! Parses and formats Kubernetes resource quantities, such as `128Mi`, `0.5`, `1e3` and `250m`.
 
 use serde_json::Value;
 use std::{fmt, str::FromStr};
 
-/// An amount, exact to 10⁻⁹; what is smaller is rounded up, as Kubernetes does.
+/// A resource quantity with a precision of 10⁻⁹. Anything finer is rounded up, as in Kubernetes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Quantity {
     nanos: i128,
@@ -14,15 +14,21 @@ pub struct Quantity {
 #[error(
     "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
 )]
+/// The error for a value that is not a quantity. The message is that of the API server.
 pub struct NotAQuantity;
 
-const NANO: i128 = 1_000_000_000;
+/// The number of decimal places that a [`Quantity`] stores.
+const DECIMAL_PLACES: i32 = 9;
+const NANOS_PER_UNIT: i128 = 1_000_000_000;
+const NANOS_PER_MILLI: i128 = 1_000_000;
+/// The exponent of a suffix such as `e3` is clamped to plus or minus this value.
+const MAX_EXPONENT: i32 = 100;
 
 impl Quantity {
-    /// Reads a field: a string, or a bare number, which the API server accepts too.
+    /// Parses a JSON string, or a bare number, which the API server accepts too.
     ///
     /// # Errors
-    /// [`NotAQuantity`], in the API server's words.
+    /// Returns [`NotAQuantity`] for any other value, and for a malformed string.
     pub fn of(value: &Value) -> Result<Self, NotAQuantity> {
         match value {
             Value::String(text) => text.parse(),
@@ -31,49 +37,47 @@ impl Quantity {
         }
     }
 
-    /// Reads a limit; `None` if it limits nothing. The kubelet and Docker take zero for no limit.
+    /// Parses a resource limit. Returns `None` if it is missing, invalid or not positive: for the
+    /// kubelet and Docker, zero means no limit.
     pub(crate) fn of_limit(value: &Value) -> Option<Self> {
         Self::of(value).ok().filter(|limit| limit.nanos > 0)
     }
 
-    /// In whole units (bytes for memory and storage), rounded up; 0 for negative amounts,
-    /// `u64::MAX` beyond it.
+    /// Returns the number of whole units (bytes for memory and storage), rounded up and clamped to
+    /// the range of `u64`.
     #[must_use]
     pub fn units(self) -> u64 {
-        u64::try_from(
-            self.nanos.max(0).div_euclid(NANO) + i128::from(self.nanos.max(0).rem_euclid(NANO) > 0),
-        )
-        .unwrap_or(u64::MAX)
+        let units = divide_rounding_up(self.nanos.max(0), NANOS_PER_UNIT);
+        u64::try_from(units).unwrap_or(u64::MAX)
     }
 
-    /// In thousandths (millicores for CPU), rounded up; 0 for negative amounts, `u64::MAX` beyond
-    /// it.
+    /// Returns the number of thousandths (millicores for CPU), rounded up and clamped to the range
+    /// of `u64`.
     #[must_use]
     pub fn millis(self) -> u64 {
-        let nanos = self.nanos.max(0);
-        u64::try_from(nanos / 1_000_000 + i128::from(nanos % 1_000_000 > 0)).unwrap_or(u64::MAX)
+        let millis = divide_rounding_up(self.nanos.max(0), NANOS_PER_MILLI);
+        u64::try_from(millis).unwrap_or(u64::MAX)
     }
 
-    /// How many times `unit` it is, rounded up, as `resourceFieldRef` counts; `unit` must not be
-    /// zero.
+    /// Divides by `unit` and rounds up, as `resourceFieldRef` does with its divisor. `unit` must
+    /// not be zero.
     #[must_use]
     pub fn in_units_of(self, unit: Self) -> i128 {
-        self.nanos.div_euclid(unit.nanos) + i128::from(self.nanos.rem_euclid(unit.nanos) > 0)
+        divide_rounding_up(self.nanos, unit.nanos)
     }
 
-    /// The sum of both.
     #[cfg(target_os = "linux")]
     pub(crate) fn saturating_add(self, other: Self) -> Self {
         Self { nanos: self.nanos.saturating_add(other.nanos) }
     }
 
-    /// So many thousandths.
+    /// Creates a quantity from a number of thousandths.
     #[cfg(target_os = "linux")]
     pub(crate) fn from_millis(millis: u64) -> Self {
-        Self { nanos: i128::from(millis) * 1_000_000 }
+        Self { nanos: i128::from(millis) * NANOS_PER_MILLI }
     }
 
-    /// Whether it is below zero.
+    /// Whether the quantity is below zero.
     #[must_use]
     pub fn is_negative(self) -> bool {
         self.nanos < 0
@@ -81,9 +85,9 @@ impl Quantity {
 }
 
 impl From<u64> for Quantity {
-    /// So many whole units.
+    /// Creates a quantity from a number of whole units.
     fn from(units: u64) -> Self {
-        Self { nanos: i128::from(units) * NANO }
+        Self { nanos: i128::from(units) * NANOS_PER_UNIT }
     }
 }
 
@@ -91,76 +95,103 @@ impl FromStr for Quantity {
     type Err = NotAQuantity;
 
     fn from_str(text: &str) -> Result<Self, NotAQuantity> {
-        let (negative, unsigned) = match text.as_bytes().first() {
-            Some(b'-') => (true, &text[1..]),
-            Some(b'+') => (false, &text[1..]),
-            _ => (false, text),
-        };
-        let end =
+        let is_negative = text.starts_with('-');
+        let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+
+        let suffix_start =
             unsigned.find(|c: char| !(c.is_ascii_digit() || c == '.')).unwrap_or(unsigned.len());
-        let (digits, suffix) = unsigned.split_at(end);
+        let (digits, suffix) = unsigned.split_at(suffix_start);
         let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
         if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') {
             return Err(NotAQuantity);
         }
-        let (factor, shift) = scale(suffix).ok_or(NotAQuantity)?;
+
+        // The number is read without its decimal point, which the power of ten makes up for.
+        let scale = SuffixScale::parse(suffix).ok_or(NotAQuantity)?;
         let mantissa: i128 = format!("{whole}{fraction}").parse().map_err(|_| NotAQuantity)?;
-        let places = i32::try_from(fraction.len()).map_err(|_| NotAQuantity)?;
-        let scaled = mantissa.checked_mul(factor).ok_or(NotAQuantity)?;
-        let nanos = shifted(scaled, shift + 9 - places).ok_or(NotAQuantity)?;
-        Ok(Self { nanos: if negative { -nanos } else { nanos } })
+        let fraction_digits = i32::try_from(fraction.len()).map_err(|_| NotAQuantity)?;
+        let power_of_ten = scale.power_of_ten + DECIMAL_PLACES - fraction_digits;
+
+        let scaled = mantissa.checked_mul(scale.factor).ok_or(NotAQuantity)?;
+        let nanos = times_power_of_ten(scaled, power_of_ten).ok_or(NotAQuantity)?;
+        Ok(Self { nanos: if is_negative { -nanos } else { nanos } })
     }
 }
 
-/// A suffix as a factor and a power of ten.
-fn scale(suffix: &str) -> Option<(i128, i32)> {
-    Some(match suffix {
-        "" => (1, 0),
-        "n" => (1, -9),
-        "u" => (1, -6),
-        "m" => (1, -3),
-        "k" => (1, 3),
-        "M" => (1, 6),
-        "G" => (1, 9),
-        "T" => (1, 12),
-        "P" => (1, 15),
-        "E" => (1, 18),
-        "Ki" => (1 << 10, 0),
-        "Mi" => (1 << 20, 0),
-        "Gi" => (1 << 30, 0),
-        "Ti" => (1 << 40, 0),
-        "Pi" => (1 << 50, 0),
-        "Ei" => (1 << 60, 0),
-        _ => {
-            let exponent: i32 = suffix.strip_prefix(['e', 'E'])?.parse().ok()?;
-            (1, exponent.clamp(-100, 100))
-        }
-    })
+/// The multiplier that a suffix stands for: `factor` times ten to the `power_of_ten`.
+struct SuffixScale {
+    factor: i128,
+    power_of_ten: i32,
 }
 
-/// Times a power of ten, rounded up; `None` where it does not fit.
-fn shifted(value: i128, power: i32) -> Option<i128> {
-    let ten = 10_i128.checked_pow(power.unsigned_abs());
+impl SuffixScale {
+    fn parse(suffix: &str) -> Option<Self> {
+        let decimal = |power_of_ten: i32| Self { factor: 1, power_of_ten };
+        let binary = |power_of_two: u32| Self { factor: 1 << power_of_two, power_of_ten: 0 };
+        Some(match suffix {
+            "" => decimal(0),
+            "n" => decimal(-9),
+            "u" => decimal(-6),
+            "m" => decimal(-3),
+            "k" => decimal(3),
+            "M" => decimal(6),
+            "G" => decimal(9),
+            "T" => decimal(12),
+            "P" => decimal(15),
+            "E" => decimal(18),
+            "Ki" => binary(10),
+            "Mi" => binary(20),
+            "Gi" => binary(30),
+            "Ti" => binary(40),
+            "Pi" => binary(50),
+            "Ei" => binary(60),
+            _ => {
+                let exponent: i32 = suffix.strip_prefix(['e', 'E'])?.parse().ok()?;
+                decimal(exponent.clamp(-MAX_EXPONENT, MAX_EXPONENT))
+            }
+        })
+    }
+}
+
+/// Multiplies a value that is not negative by ten to the `power`, and rounds up. Returns `None` on
+/// overflow.
+fn times_power_of_ten(value: i128, power: i32) -> Option<i128> {
+    if value == 0 {
+        return Some(0);
+    }
+
+    let magnitude = 10_i128.checked_pow(power.unsigned_abs());
     if power >= 0 {
-        return if value == 0 { Some(0) } else { value.checked_mul(ten?) };
+        return value.checked_mul(magnitude?);
     }
-    match ten {
-        Some(ten) => Some(value / ten + i128::from(value % ten > 0)),
-        None => Some(i128::from(value > 0)),
+    match magnitude {
+        Some(divisor) => Some(divide_rounding_up(value, divisor)),
+        // The divisor is larger than any value, so the result rounds up to 1.
+        None => Some(1),
     }
+}
+
+fn divide_rounding_up(value: i128, divisor: i128) -> i128 {
+    value.div_euclid(divisor) + i128::from(value.rem_euclid(divisor) > 0)
 }
 
 impl fmt::Display for Quantity {
+    /// Uses the largest unit, up to `Gi`, in which the quantity is a whole number.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (value, suffix) = [(1 << 30, "Gi"), (1 << 20, "Mi"), (1 << 10, "Ki")]
-            .into_iter()
-            .find(|(factor, _)| self.nanos != 0 && self.nanos % (i128::from(*factor) * NANO) == 0)
-            .map_or((self.nanos, ""), |(factor, suffix)| (self.nanos / i128::from(factor), suffix));
-        match suffix {
-            "" if value % NANO == 0 => write!(f, "{}", value / NANO),
-            "" if value % 1_000_000 == 0 => write!(f, "{}m", value / 1_000_000),
-            "" => write!(f, "{value}n"),
-            suffix => write!(f, "{}{suffix}", value / NANO),
+        let nanos = self.nanos;
+        for (factor, suffix) in [(1_i128 << 30, "Gi"), (1 << 20, "Mi"), (1 << 10, "Ki")] {
+            let unit = factor * NANOS_PER_UNIT;
+            if nanos != 0 && nanos % unit == 0 {
+                return write!(f, "{}{suffix}", nanos / unit);
+            }
+        }
+
+        if nanos % NANOS_PER_UNIT == 0 {
+            write!(f, "{}", nanos / NANOS_PER_UNIT)
+        } else if nanos % NANOS_PER_MILLI == 0 {
+            write!(f, "{}m", nanos / NANOS_PER_MILLI)
+        } else {
+            write!(f, "{nanos}n")
         }
     }
 }

@@ -1,74 +1,74 @@
-//! The kinds of objects as `kubectl` names them: their plurals, groups and short names.
+//! The names by which `kubectl` knows each kind of object: its plural, group and short names.
 
 use super::kinds::is_cluster_scoped;
 use crate::manifest::ObjectKey;
 
-/// A kind of objects as `kubectl` knows it.
+/// An API resource, as `kubectl api-resources` lists it.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Resource {
-    /// `Deployment`.
+    /// The kind, such as `Deployment`.
     pub(crate) kind: &'static str,
-    /// `deployments`.
+    /// The plural name, such as `deployments`.
     pub(crate) plural: &'static str,
-    /// `apps`; empty for the core group.
+    /// The API group, such as `apps`; empty for the core group.
     pub(crate) group: &'static str,
-    /// `deploy`.
-    short: &'static [&'static str],
+    /// The abbreviations, such as `deploy`.
+    short_names: &'static [&'static str],
 }
 
-const fn of(
+const fn resource(
     kind: &'static str,
     plural: &'static str,
     group: &'static str,
-    short: &'static [&'static str],
+    short_names: &'static [&'static str],
 ) -> Resource {
-    Resource { kind, plural, group, short }
+    Resource { kind, plural, group, short_names }
 }
 
 const RESOURCES: &[Resource] = &[
-    of("Pod", "pods", "", &["po"]),
-    of("Service", "services", "", &["svc"]),
-    of("Endpoints", "endpoints", "", &["ep"]),
-    of("ConfigMap", "configmaps", "", &["cm"]),
-    of("Secret", "secrets", "", &[]),
-    of("ServiceAccount", "serviceaccounts", "", &["sa"]),
-    of("PersistentVolumeClaim", "persistentvolumeclaims", "", &["pvc"]),
-    of("Event", "events", "", &["ev"]),
-    of("LimitRange", "limitranges", "", &["limits"]),
-    of("ResourceQuota", "resourcequotas", "", &["quota"]),
-    of("PersistentVolume", "persistentvolumes", "", &["pv"]),
-    of("Namespace", "namespaces", "", &["ns"]),
-    of("Node", "nodes", "", &["no"]),
-    of("Deployment", "deployments", "apps", &["deploy"]),
-    of("StatefulSet", "statefulsets", "apps", &["sts"]),
-    of("ReplicaSet", "replicasets", "apps", &["rs"]),
-    of("DaemonSet", "daemonsets", "apps", &["ds"]),
-    of("ControllerRevision", "controllerrevisions", "apps", &[]),
-    of("Job", "jobs", "batch", &[]),
-    of("CronJob", "cronjobs", "batch", &["cj"]),
-    of("EndpointSlice", "endpointslices", "discovery.k8s.io", &[]),
-    of("NetworkPolicy", "networkpolicies", "networking.k8s.io", &["netpol"]),
-    of("Ingress", "ingresses", "networking.k8s.io", &["ing"]),
-    of("PodDisruptionBudget", "poddisruptionbudgets", "policy", &["pdb"]),
-    of("HorizontalPodAutoscaler", "horizontalpodautoscalers", "autoscaling", &["hpa"]),
-    of("Role", "roles", "rbac.authorization.k8s.io", &[]),
-    of("RoleBinding", "rolebindings", "rbac.authorization.k8s.io", &[]),
-    of("ClusterRole", "clusterroles", "rbac.authorization.k8s.io", &[]),
-    of("ClusterRoleBinding", "clusterrolebindings", "rbac.authorization.k8s.io", &[]),
-    of("StorageClass", "storageclasses", "storage.k8s.io", &["sc"]),
-    of("PriorityClass", "priorityclasses", "scheduling.k8s.io", &["pc"]),
-    of("PodMonitor", "podmonitors", "monitoring.coreos.com", &["pmon"]),
-    of("ServiceMonitor", "servicemonitors", "monitoring.coreos.com", &["smon"]),
-    of("PrometheusRule", "prometheusrules", "monitoring.coreos.com", &["promrule"]),
+    resource("Pod", "pods", "", &["po"]),
+    resource("Service", "services", "", &["svc"]),
+    resource("Endpoints", "endpoints", "", &["ep"]),
+    resource("ConfigMap", "configmaps", "", &["cm"]),
+    resource("Secret", "secrets", "", &[]),
+    resource("ServiceAccount", "serviceaccounts", "", &["sa"]),
+    resource("PersistentVolumeClaim", "persistentvolumeclaims", "", &["pvc"]),
+    resource("Event", "events", "", &["ev"]),
+    resource("LimitRange", "limitranges", "", &["limits"]),
+    resource("ResourceQuota", "resourcequotas", "", &["quota"]),
+    resource("PersistentVolume", "persistentvolumes", "", &["pv"]),
+    resource("Namespace", "namespaces", "", &["ns"]),
+    resource("Node", "nodes", "", &["no"]),
+    resource("Deployment", "deployments", "apps", &["deploy"]),
+    resource("StatefulSet", "statefulsets", "apps", &["sts"]),
+    resource("ReplicaSet", "replicasets", "apps", &["rs"]),
+    resource("DaemonSet", "daemonsets", "apps", &["ds"]),
+    resource("ControllerRevision", "controllerrevisions", "apps", &[]),
+    resource("Job", "jobs", "batch", &[]),
+    resource("CronJob", "cronjobs", "batch", &["cj"]),
+    resource("EndpointSlice", "endpointslices", "discovery.k8s.io", &[]),
+    resource("NetworkPolicy", "networkpolicies", "networking.k8s.io", &["netpol"]),
+    resource("Ingress", "ingresses", "networking.k8s.io", &["ing"]),
+    resource("PodDisruptionBudget", "poddisruptionbudgets", "policy", &["pdb"]),
+    resource("HorizontalPodAutoscaler", "horizontalpodautoscalers", "autoscaling", &["hpa"]),
+    resource("Role", "roles", "rbac.authorization.k8s.io", &[]),
+    resource("RoleBinding", "rolebindings", "rbac.authorization.k8s.io", &[]),
+    resource("ClusterRole", "clusterroles", "rbac.authorization.k8s.io", &[]),
+    resource("ClusterRoleBinding", "clusterrolebindings", "rbac.authorization.k8s.io", &[]),
+    resource("StorageClass", "storageclasses", "storage.k8s.io", &["sc"]),
+    resource("PriorityClass", "priorityclasses", "scheduling.k8s.io", &["pc"]),
+    resource("PodMonitor", "podmonitors", "monitoring.coreos.com", &["pmon"]),
+    resource("ServiceMonitor", "servicemonitors", "monitoring.coreos.com", &["smon"]),
+    resource("PrometheusRule", "prometheusrules", "monitoring.coreos.com", &["promrule"]),
 ];
 
 impl Resource {
-    /// `pod`, `deployment.apps`: how messages begin.
+    /// Returns the name with which kubectl's messages begin, such as `pod` or `deployment.apps`.
     pub(crate) fn singular(&self) -> String {
         self.with_group(&self.kind.to_lowercase())
     }
 
-    /// `pods`, `deployments.apps`: how errors name it.
+    /// Returns the name that kubectl's errors use, such as `pods` or `deployments.apps`.
     pub(crate) fn plural(&self) -> String {
         self.with_group(self.plural)
     }
@@ -78,11 +78,21 @@ impl Resource {
         !is_cluster_scoped(self.kind)
     }
 
+    /// Whether a lowercase name is the plural, a short name or the kind of this resource.
+    fn has_name(&self, name: &str) -> bool {
+        self.plural == name || self.short_names.contains(&name) || self.kind.to_lowercase() == name
+    }
+
+    /// Whether this is the resource's group, with or without a version, as in `v1.apps`.
+    fn has_group(&self, group: &str) -> bool {
+        group == self.group || group.strip_prefix("v1.") == Some(self.group)
+    }
+
     fn with_group(&self, name: &str) -> String {
         if self.group.is_empty() { name.to_owned() } else { format!("{name}.{}", self.group) }
     }
 
-    /// What names an object of this kind.
+    /// Returns the key for an object of this kind. A cluster-scoped kind ignores `namespace`.
     pub(crate) fn key(&self, namespace: &str, name: &str) -> ObjectKey {
         let namespace = if self.is_namespaced() { namespace } else { "" };
         ObjectKey {
@@ -93,35 +103,29 @@ impl Resource {
     }
 }
 
-/// The resource of a kind's exact name.
+/// Returns the resource with exactly this kind.
 pub(crate) fn of_kind(kind: &str) -> Option<&'static Resource> {
     RESOURCES.iter().find(|resource| resource.kind == kind)
 }
 
-/// The resource that a word such as `po` or `deployments.apps` means.
+/// Returns the resource for a name that `kubectl` accepts, such as `po` or `deployments.apps`.
 pub(crate) fn of_word(word: &str) -> Option<&'static Resource> {
-    let lower = word.to_lowercase();
-    let (name, group) =
-        lower.split_once('.').map_or((lower.as_str(), None), |(name, group)| (name, Some(group)));
-    let fits = |resource: &&Resource| {
-        let named = resource.plural == name
-            || resource.short.contains(&name)
-            || resource.kind.to_lowercase() == name;
-        named
-            && group.is_none_or(|group| {
-                group == resource.group
-                    || group.strip_prefix("v1.").is_some_and(|group| group == resource.group)
-            })
-    };
-    RESOURCES.iter().find(fits)
+    let word = word.to_lowercase();
+    match word.split_once('.') {
+        Some((name, group)) => {
+            RESOURCES.iter().find(|resource| resource.has_name(name) && resource.has_group(group))
+        }
+        None => RESOURCES.iter().find(|resource| resource.has_name(&word)),
+    }
 }
 
-/// Further kinds of Kubernetes and of wide-spread extensions.
-const OTHER_KINDS: &str = "Application AuthorizationPolicy Certificate CiliumNetworkPolicy DestinationRule \
-     ExternalSecret Gateway HelmRelease HTTPRoute IngressRoute IngressRouteTCP Issuer \
-     Kustomization Lease PeerAuthentication Redis RedisCluster RedisFailover RedisReplication \
-     RedisSentinel ReplicationController Rollout Route ScaledObject SealedSecret SecretStore \
-     TCPRoute TLSRoute VerticalPodAutoscaler VirtualService VolumeSnapshot";
+/// Further kinds of Kubernetes and of common extensions, separated by spaces.
+const OTHER_KINDS: &str = "\
+    Application AuthorizationPolicy Certificate CiliumNetworkPolicy DestinationRule \
+    ExternalSecret Gateway HelmRelease HTTPRoute IngressRoute IngressRouteTCP Issuer \
+    Kustomization Lease PeerAuthentication Redis RedisCluster RedisFailover RedisReplication \
+    RedisSentinel ReplicationController Rollout Route ScaledObject SealedSecret SecretStore \
+    TCPRoute TLSRoute VerticalPodAutoscaler VirtualService VolumeSnapshot";
 
 /// Whether the word names a kind that is known to exist.
 pub(crate) fn is_kind(word: &str) -> bool {

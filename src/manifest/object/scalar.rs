@@ -1,24 +1,31 @@
-//! Resolves plain YAML scalars as kubectl's parser does, which follows YAML 1.1: `yes` is a
-//! boolean, `0400` is 256.
+//! Resolves plain (unquoted) YAML scalars as kubectl's parser does. That follows YAML 1.1, in which
+//! `yes` is a boolean and `0400` is 256.
 
 use serde_json::{Number, Value};
 
-/// What a plain scalar is, or `None` where JSON has no such value (`.inf`, `.nan`).
+/// Returns the value of a plain scalar, or `None` if JSON cannot represent it (`.inf`, `.nan`).
 pub(in crate::manifest) fn resolve(text: &str) -> Option<Value> {
+    if is_word(text) {
+        return Some(text.into());
+    }
     match text {
-        _ if is_word(text) => Some(text.into()),
         ".nan" | ".NaN" | ".NAN" | ".inf" | ".Inf" | ".INF" | "+.inf" | "+.Inf" | "+.INF"
         | "-.inf" | "-.Inf" | "-.INF" => None,
-        _ => keyword(text).or_else(|| number(text)),
+        _ => Some(keyword(text).or_else(|| number(text)).unwrap_or_else(|| text.into())),
     }
 }
 
-/// Whether a plain scalar is a string that does not begin like a number.
+/// Whether a plain scalar is certainly a string: it neither begins like a number nor is a keyword.
 pub(in crate::manifest) fn is_word(text: &str) -> bool {
-    !matches!(text.as_bytes(), [b'0'..=b'9' | b'+' | b'-' | b'.', ..])
-        && (text.len() > "false".len() || keyword(text).is_none())
+    let begins_like_number = matches!(text.as_bytes(), [b'0'..=b'9' | b'+' | b'-' | b'.', ..]);
+    if begins_like_number {
+        return false;
+    }
+    // No keyword is longer than `false`.
+    text.len() > "false".len() || keyword(text).is_none()
 }
 
+/// Returns the null or boolean that the text stands for.
 fn keyword(text: &str) -> Option<Value> {
     match text {
         "" | "~" | "null" | "Null" | "NULL" => Some(Value::Null),
@@ -32,30 +39,40 @@ fn keyword(text: &str) -> Option<Value> {
     }
 }
 
-/// Whether YAML 1.2, and most readers, take this for a word rather than for a boolean.
+/// Whether the text is a boolean only in YAML 1.1, like `yes` or `off`. YAML 1.2, and most readers,
+/// take it for a string.
 pub(in crate::manifest) fn is_old_boolean(text: &str) -> bool {
+    // All of those are shorter than `true`.
     text.len() < "true".len() && matches!(keyword(text), Some(Value::Bool(_)))
 }
 
+/// Parses an integer or a float, in which `_` may separate digits. Returns `None` for any other
+/// text, and for a number that is too large for a float.
 fn number(text: &str) -> Option<Value> {
-    let plain = text.replace('_', "");
-    if !text.starts_with('.')
-        && let Some(whole) = integer(&plain)
-    {
-        return Some(whole);
+    let starts_with_dot = text.starts_with('.');
+    if starts_with_dot && text.contains('_') {
+        return None;
     }
-    // Rust reads `inf` and `nan` too. A number too large for a float stays a word.
-    let is_float = plain.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte))
-        && !(text.starts_with('.') && text.contains('_'));
-    let value = if is_float { plain.parse().ok().and_then(float) } else { None };
-    Some(value.unwrap_or_else(|| Value::String(text.to_owned())))
+
+    let literal = text.replace('_', "");
+    if !starts_with_dot && let Some(value) = integer(&literal) {
+        return Some(value);
+    }
+
+    // Rust would also parse `inf` and `nan` as floats.
+    if !literal.bytes().all(|byte| byte.is_ascii_digit() || b"+-.eE".contains(&byte)) {
+        return None;
+    }
+    float_to_json(literal.parse().ok()?)
 }
 
-/// A float as it is after the way through JSON: `1.0` comes out as `1`; `None` where it is too
-/// large.
-fn float(value: f64) -> Option<Value> {
-    const EXACT: f64 = 9_007_199_254_740_992.0;
-    if value.fract() == 0.0 && value.abs() <= EXACT {
+/// Converts a float as a round trip through JSON does, so `1.0` becomes `1`. Returns `None` if the
+/// float is infinite.
+fn float_to_json(value: f64) -> Option<Value> {
+    /// 2^53. Up to this value, a float can represent every integer.
+    const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
+
+    if value.fract() == 0.0 && value.abs() <= MAX_EXACT_INTEGER {
         #[expect(
             clippy::cast_possible_truncation,
             reason = "a whole number below 2^53 fits exactly"
@@ -65,14 +82,12 @@ fn float(value: f64) -> Option<Value> {
     Number::from_f64(value).map(Value::Number)
 }
 
-/// Sign, then a prefix (`0x`, `0b`, `0o`, or a bare `0` for octal), then digits; as Go's
-/// `ParseInt(text, 0, 64)`.
-fn integer(plain: &str) -> Option<Value> {
-    let (negative, digits) = match plain.as_bytes().first()? {
-        b'-' => (true, &plain[1..]),
-        b'+' => (false, &plain[1..]),
-        _ => (false, plain),
-    };
+/// Parses an integer like Go's `ParseInt(text, 0, 64)`: an optional sign, an optional prefix (`0x`,
+/// `0b`, `0o`, or a bare `0` for octal), and digits.
+fn integer(text: &str) -> Option<Value> {
+    let is_negative = text.starts_with('-');
+    let digits = text.strip_prefix(['-', '+']).unwrap_or(text);
+
     let (radix, digits) = match digits.as_bytes() {
         [b'0', b'x' | b'X', ..] => (16, &digits[2..]),
         [b'0', b'b' | b'B', ..] => (2, &digits[2..]),
@@ -80,12 +95,17 @@ fn integer(plain: &str) -> Option<Value> {
         [b'0', _, ..] => (8, &digits[1..]),
         _ => (10, digits),
     };
+    // `from_str_radix` would accept a second sign.
     if digits.starts_with(['+', '-']) {
         return None;
     }
-    let value = i128::from(u64::from_str_radix(digits, radix).ok()?);
-    let value = if negative { -value } else { value };
-    i64::try_from(value).map(Value::from).or_else(|_| u64::try_from(value).map(Value::from)).ok()
+
+    let magnitude = u64::from_str_radix(digits, radix).ok()?;
+    if is_negative {
+        i64::try_from(-i128::from(magnitude)).ok().map(Value::from)
+    } else {
+        Some(Value::from(magnitude))
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
-//! Decodes an object into its Kubernetes type as a strict API server does: unknown fields are
-//! noted, wrong types are placed.
+//! Checks an object against the schema of its kind, as an API server with strict validation does.
+//!
+//! The object is deserialized into its `k8s_openapi` type by a custom serde deserializer. That
+//! records each unknown field, and reports a value of the wrong type with its JSON pointer and with
+//! the message of the API server, which is written in Go.
 
 use super::pointer;
 use crate::manifest::Quantity;
@@ -10,14 +13,39 @@ use k8s_openapi::serde::de::{
 use serde_json::{Map, Value};
 use std::{cell::RefCell, fmt};
 
-/// A value that does not fit its type.
+/// The error for a value that does not fit the type of its field.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::manifest) struct Misfit {
-    /// Where; empty at the root.
+    /// The JSON pointer to the value; empty for the root.
     pub(in crate::manifest) at: String,
-    /// In the words of Go's decoder.
+    /// The message that Go's JSON decoder would give.
     pub(in crate::manifest) words: String,
-    placed: bool,
+    /// Whether the pointer, and the field's name in the message, are filled in.
+    has_location: bool,
+}
+
+impl Misfit {
+    /// Fills in the location, unless a more deeply nested value has done so. `owner` is the Go type
+    /// that has the field.
+    fn with_location(mut self, value_pointer: &str, owner: &str) -> Self {
+        if self.has_location {
+            return self;
+        }
+
+        // Go names a field without the indices of lists.
+        let tokens = value_pointer.split('/').skip(1);
+        let field_names: Vec<&str> = tokens.filter(|token| !is_index(token)).collect();
+        let field = format!("{owner}.{}", pointer::unescape(&field_names.join(".")));
+
+        self.words = self.words.replacen("{}", &field, 1);
+        value_pointer.clone_into(&mut self.at);
+        self.has_location = true;
+        self
+    }
+}
+
+fn is_index(token: &str) -> bool {
+    token.parse::<usize>().is_ok()
 }
 
 impl fmt::Display for Misfit {
@@ -29,34 +57,38 @@ impl fmt::Display for Misfit {
 impl std::error::Error for Misfit {}
 
 impl de::Error for Misfit {
-    fn custom<T: fmt::Display>(words: T) -> Self {
-        let words = words.to_string();
-        // The only decoder below us that speaks for itself is that of base64.
-        let words = match words.split_once(", offset ") {
-            Some((first, offset)) if first.starts_with("Invalid ") => {
-                format!("illegal base64 data at input byte {}", offset.trim_end_matches('.'))
-            }
-            _ if words.starts_with("Invalid padding")
-                || words.starts_with("Invalid input length") =>
-            {
-                "illegal base64 data".to_owned()
-            }
-            _ => words,
-        };
-        Self { at: String::new(), words, placed: false }
+    fn custom<T: fmt::Display>(message: T) -> Self {
+        let message = message.to_string();
+        // Of the decoders that `k8s_openapi` calls, only that for base64 has messages of its own.
+        let in_go_wording = go_base64_message(&message).unwrap_or(message);
+        Self { at: String::new(), words: in_go_wording, has_location: false }
     }
 
     fn invalid_type(unexpected: Unexpected<'_>, expected: &dyn de::Expected) -> Self {
-        // The field and its type's name are put in where they are known.
+        // `with_location` later replaces the braces by the name of the field.
         Self::custom(format!(
             "json: cannot unmarshal {} into Go struct field {{}} of type {}",
-            kind_of(unexpected),
-            go_type(&expected.to_string())
+            json_type_name(unexpected),
+            go_type_name(&expected.to_string())
         ))
     }
 }
 
-fn kind_of(unexpected: Unexpected<'_>) -> &'static str {
+/// Translates an error of the `base64` crate to Go's wording. Returns `None` for any other message.
+fn go_base64_message(message: &str) -> Option<String> {
+    if let Some((problem, offset)) = message.split_once(", offset ")
+        && problem.starts_with("Invalid ")
+    {
+        let offset = offset.trim_end_matches('.');
+        return Some(format!("illegal base64 data at input byte {offset}"));
+    }
+    if message.starts_with("Invalid padding") || message.starts_with("Invalid input length") {
+        return Some("illegal base64 data".to_owned());
+    }
+    None
+}
+
+fn json_type_name(unexpected: Unexpected<'_>) -> &'static str {
     match unexpected {
         Unexpected::Bool(_) => "bool",
         Unexpected::Unsigned(_) | Unexpected::Signed(_) | Unexpected::Float(_) => "number",
@@ -67,7 +99,8 @@ fn kind_of(unexpected: Unexpected<'_>) -> &'static str {
     }
 }
 
-fn go_type(expected: &str) -> String {
+/// Translates serde's description of an expected type to the name of the Go type.
+fn go_type_name(expected: &str) -> String {
     match expected {
         "a string" => "string".to_owned(),
         "a boolean" => "bool".to_owned(),
@@ -80,51 +113,49 @@ fn go_type(expected: &str) -> String {
     }
 }
 
-impl Misfit {
-    fn placed(mut self, at: &str, owner: &str) -> Self {
-        if !self.placed {
-            let bare: Vec<&str> =
-                at.split('/').skip(1).filter(|token| token.parse::<usize>().is_err()).collect();
-            self.words = self.words.replacen(
-                "{}",
-                &format!("{owner}.{}", pointer::unescape(&bare.join("."))),
-                1,
-            );
-            at.clone_into(&mut self.at);
-            self.placed = true;
-        }
-        self
-    }
-}
-
+/// A serde deserializer for one JSON value that knows where in the object that value is.
 struct Decoder<'v, 'r> {
     value: &'v Value,
-    at: String,
-    /// The Go type whose field this is.
+    /// The JSON pointer to `value`.
+    pointer: String,
+    /// The Go type that has `value` as a field.
     owner: &'static str,
-    unknown: &'r RefCell<Vec<String>>,
+    /// Collects the pointers of the unknown fields of the whole object.
+    unknown_fields: &'r RefCell<Vec<String>>,
 }
 
 impl<'de> Decoder<'de, '_> {
-    fn visit<V: Visitor<'de>>(self, owner: &'static str, visitor: V) -> Result<V::Value, Misfit> {
-        let visited: Result<V::Value, Misfit> = match self.value {
+    /// Passes the value to the visitor, whatever its JSON type.
+    fn visit<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misfit> {
+        let result: Result<V::Value, Misfit> = match self.value {
             Value::Null => visitor.visit_unit(),
             Value::Bool(value) => visitor.visit_bool(*value),
             Value::String(text) => visitor.visit_borrowed_str(text),
-            Value::Number(number) => match (number.as_u64(), number.as_i64(), number.as_f64()) {
-                (Some(number), ..) => visitor.visit_u64(number),
-                (_, Some(number), _) => visitor.visit_i64(number),
-                (.., number) => visitor.visit_f64(number.unwrap_or(f64::NAN)),
-            },
+            Value::Number(number) => {
+                if let Some(unsigned) = number.as_u64() {
+                    visitor.visit_u64(unsigned)
+                } else if let Some(signed) = number.as_i64() {
+                    visitor.visit_i64(signed)
+                } else {
+                    visitor.visit_f64(number.as_f64().unwrap_or(f64::NAN))
+                }
+            }
             Value::Array(items) => visitor.visit_seq(SeqDeserializer::new(self.items(items))),
-            Value::Object(map) => visitor.visit_map(MapDeserializer::new(self.entries(map, owner))),
+            Value::Object(map) => {
+                visitor.visit_map(MapDeserializer::new(self.entries(map, self.owner)))
+            }
         };
-        visited.map_err(|misfit| misfit.placed(&self.at, self.owner))
+        result.map_err(|error| self.locate(error))
     }
 
-    /// What [`Self::visit`] would end with, without its code for each of several hundred types.
-    fn is_no(&self, expected: &dyn de::Expected) -> Misfit {
-        let found = match self.value {
+    fn locate(&self, error: Misfit) -> Misfit {
+        error.with_location(&self.pointer, self.owner)
+    }
+
+    /// Returns the error that [`Self::visit`] would give for a value of the wrong type. Calling
+    /// that instead would compile it for each of several hundred types.
+    fn wrong_type_error(&self, expected: &dyn de::Expected) -> Misfit {
+        let actual = match self.value {
             Value::Null => Unexpected::Unit,
             Value::Bool(value) => Unexpected::Bool(*value),
             Value::Number(_) => Unexpected::Unsigned(0),
@@ -132,24 +163,27 @@ impl<'de> Decoder<'de, '_> {
             Value::Array(_) => Unexpected::Seq,
             Value::Object(_) => Unexpected::Map,
         };
-        de::Error::invalid_type(found, expected)
+        de::Error::invalid_type(actual, expected)
     }
 
+    /// Returns a decoder for each item of a list.
     fn items(&self, items: &'de [Value]) -> impl Iterator<Item = Self> {
         items.iter().enumerate().map(move |(index, value)| Self {
             value,
-            at: format!("{}/{index}", self.at),
+            pointer: format!("{}/{index}", self.pointer),
             ..*self
         })
     }
 
+    /// Returns each key of a map, with a decoder for its value as a field of the Go type `owner`.
     fn entries(
         &self,
         map: &'de Map<String, Value>,
         owner: &'static str,
     ) -> impl Iterator<Item = (&'de str, Self)> {
         map.iter().map(move |(key, value)| {
-            (key.as_str(), Self { value, at: pointer::join(&self.at, key), owner, ..*self })
+            let pointer = pointer::join(&self.pointer, key);
+            (key.as_str(), Self { value, pointer, owner, ..*self })
         })
     }
 }
@@ -166,11 +200,10 @@ impl<'de> de::Deserializer<'de> for Decoder<'de, '_> {
     type Error = Misfit;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misfit> {
-        let owner = self.owner;
-        self.visit(owner, visitor)
+        self.visit(visitor)
     }
 
-    /// As in Go, null leaves a text empty.
+    /// As in Go, null is an empty string.
     fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misfit> {
         if self.value.is_null() { visitor.visit_str("") } else { self.deserialize_any(visitor) }
     }
@@ -185,14 +218,13 @@ impl<'de> de::Deserializer<'de> for Decoder<'de, '_> {
         visitor: V,
     ) -> Result<V::Value, Misfit> {
         if name == "Quantity" && !self.value.is_null() {
-            // The API server accepts bare numbers where amounts are meant.
-            Quantity::of(self.value).map_err(|error| {
-                <Misfit as de::Error>::custom(error).placed(&self.at, self.owner)
-            })?;
+            if let Err(error) = Quantity::of(self.value) {
+                return Err(self.locate(<Misfit as de::Error>::custom(error)));
+            }
+            // The API server accepts a bare number as a quantity, but `k8s_openapi` needs a string.
             if let Value::Number(number) = self.value {
-                return visitor.visit_newtype_struct(
-                    IntoDeserializer::<Misfit>::into_deserializer(number.to_string()),
-                );
+                let as_string = IntoDeserializer::<Misfit>::into_deserializer(number.to_string());
+                return visitor.visit_newtype_struct(as_string);
             }
         }
         visitor.visit_newtype_struct(self)
@@ -204,42 +236,47 @@ impl<'de> de::Deserializer<'de> for Decoder<'de, '_> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, Misfit> {
-        match self.value {
+        let result: Result<V::Value, Misfit> = match self.value {
             Value::Object(map) => visitor.visit_map(MapDeserializer::new(self.entries(map, name))),
-            _ => Err(self.is_no(&visitor)),
-        }
-        .map_err(|misfit| misfit.placed(&self.at, self.owner))
+            _ => Err(self.wrong_type_error(&visitor)),
+        };
+        result.map_err(|error| self.locate(error))
     }
 
+    /// serde calls this for a field that the type does not have.
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Misfit> {
-        self.unknown.borrow_mut().push(self.at);
+        self.unknown_fields.borrow_mut().push(self.pointer);
         visitor.visit_unit()
     }
 
     serde::forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str bytes byte_buf unit unit_struct seq tuple tuple_struct map enum identifier
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str bytes byte_buf
+        unit unit_struct seq tuple tuple_struct map enum identifier
     }
 }
 
-/// What strict decoding says of an object.
+/// The problems that strict decoding found in an object.
 #[derive(Debug)]
 pub(in crate::manifest) struct Decoded {
-    /// The pointers of fields that its type does not have.
+    /// The JSON pointers of the fields that the object's type does not have.
     pub(in crate::manifest) unknown: Vec<String>,
+    /// The first value of a wrong type. Decoding stops there.
     pub(in crate::manifest) misfit: Option<Misfit>,
 }
 
-fn decoded<T: DeserializeOwned>(value: &Value) -> Decoded {
-    let unknown = RefCell::new(Vec::new());
-    let result = T::deserialize(Decoder { value, at: String::new(), owner: "", unknown: &unknown });
-    let misfit = result.err().map(|misfit| misfit.placed("", ""));
-    Decoded { unknown: unknown.into_inner(), misfit }
+fn decode<T: DeserializeOwned>(value: &Value) -> Decoded {
+    let unknown_fields = RefCell::new(Vec::new());
+    let decoder =
+        Decoder { value, pointer: String::new(), owner: "", unknown_fields: &unknown_fields };
+    let type_error = T::deserialize(decoder).err().map(|error| error.with_location("", ""));
+    Decoded { unknown: unknown_fields.into_inner(), misfit: type_error }
 }
 
-type Decode = fn(&Value) -> Decoded;
+type DecodeFn = fn(&Value) -> Decoded;
 
-/// The kinds that an API server of 1.34 serves and that stand next to Redis in manifests.
-const KINDS: &[(&str, &str, Decode)] = {
+/// The API version, kind and decoding function of each supported type. These are the kinds that
+/// Kubernetes 1.34 serves and that appear beside Redis in manifests.
+const KINDS: &[(&str, &str, DecodeFn)] = {
     use k8s_openapi::{
         api::{
             apps, autoscaling, batch, coordination, core, discovery, networking, policy, rbac,
@@ -248,71 +285,71 @@ const KINDS: &[(&str, &str, Decode)] = {
         apiextensions_apiserver::pkg::apis::apiextensions,
     };
     &[
-        ("v1", "ConfigMap", decoded::<core::v1::ConfigMap>),
-        ("v1", "Endpoints", decoded::<core::v1::Endpoints>),
-        ("v1", "Event", decoded::<core::v1::Event>),
-        ("v1", "LimitRange", decoded::<core::v1::LimitRange>),
-        ("v1", "Namespace", decoded::<core::v1::Namespace>),
-        ("v1", "Node", decoded::<core::v1::Node>),
-        ("v1", "PersistentVolume", decoded::<core::v1::PersistentVolume>),
-        ("v1", "PersistentVolumeClaim", decoded::<core::v1::PersistentVolumeClaim>),
-        ("v1", "Pod", decoded::<core::v1::Pod>),
-        ("v1", "PodTemplate", decoded::<core::v1::PodTemplate>),
-        ("v1", "ReplicationController", decoded::<core::v1::ReplicationController>),
-        ("v1", "ResourceQuota", decoded::<core::v1::ResourceQuota>),
-        ("v1", "Secret", decoded::<core::v1::Secret>),
-        ("v1", "Service", decoded::<core::v1::Service>),
-        ("v1", "ServiceAccount", decoded::<core::v1::ServiceAccount>),
+        ("v1", "ConfigMap", decode::<core::v1::ConfigMap>),
+        ("v1", "Endpoints", decode::<core::v1::Endpoints>),
+        ("v1", "Event", decode::<core::v1::Event>),
+        ("v1", "LimitRange", decode::<core::v1::LimitRange>),
+        ("v1", "Namespace", decode::<core::v1::Namespace>),
+        ("v1", "Node", decode::<core::v1::Node>),
+        ("v1", "PersistentVolume", decode::<core::v1::PersistentVolume>),
+        ("v1", "PersistentVolumeClaim", decode::<core::v1::PersistentVolumeClaim>),
+        ("v1", "Pod", decode::<core::v1::Pod>),
+        ("v1", "PodTemplate", decode::<core::v1::PodTemplate>),
+        ("v1", "ReplicationController", decode::<core::v1::ReplicationController>),
+        ("v1", "ResourceQuota", decode::<core::v1::ResourceQuota>),
+        ("v1", "Secret", decode::<core::v1::Secret>),
+        ("v1", "Service", decode::<core::v1::Service>),
+        ("v1", "ServiceAccount", decode::<core::v1::ServiceAccount>),
         (
             "apiextensions.k8s.io/v1",
             "CustomResourceDefinition",
-            decoded::<apiextensions::v1::CustomResourceDefinition>,
+            decode::<apiextensions::v1::CustomResourceDefinition>,
         ),
-        ("apps/v1", "ControllerRevision", decoded::<apps::v1::ControllerRevision>),
-        ("apps/v1", "DaemonSet", decoded::<apps::v1::DaemonSet>),
-        ("apps/v1", "Deployment", decoded::<apps::v1::Deployment>),
-        ("apps/v1", "ReplicaSet", decoded::<apps::v1::ReplicaSet>),
-        ("apps/v1", "StatefulSet", decoded::<apps::v1::StatefulSet>),
+        ("apps/v1", "ControllerRevision", decode::<apps::v1::ControllerRevision>),
+        ("apps/v1", "DaemonSet", decode::<apps::v1::DaemonSet>),
+        ("apps/v1", "Deployment", decode::<apps::v1::Deployment>),
+        ("apps/v1", "ReplicaSet", decode::<apps::v1::ReplicaSet>),
+        ("apps/v1", "StatefulSet", decode::<apps::v1::StatefulSet>),
         (
             "autoscaling/v1",
             "HorizontalPodAutoscaler",
-            decoded::<autoscaling::v1::HorizontalPodAutoscaler>,
+            decode::<autoscaling::v1::HorizontalPodAutoscaler>,
         ),
         (
             "autoscaling/v2",
             "HorizontalPodAutoscaler",
-            decoded::<autoscaling::v2::HorizontalPodAutoscaler>,
+            decode::<autoscaling::v2::HorizontalPodAutoscaler>,
         ),
-        ("batch/v1", "CronJob", decoded::<batch::v1::CronJob>),
-        ("batch/v1", "Job", decoded::<batch::v1::Job>),
-        ("coordination.k8s.io/v1", "Lease", decoded::<coordination::v1::Lease>),
-        ("discovery.k8s.io/v1", "EndpointSlice", decoded::<discovery::v1::EndpointSlice>),
-        ("networking.k8s.io/v1", "Ingress", decoded::<networking::v1::Ingress>),
-        ("networking.k8s.io/v1", "IngressClass", decoded::<networking::v1::IngressClass>),
-        ("networking.k8s.io/v1", "NetworkPolicy", decoded::<networking::v1::NetworkPolicy>),
-        ("policy/v1", "PodDisruptionBudget", decoded::<policy::v1::PodDisruptionBudget>),
-        ("rbac.authorization.k8s.io/v1", "ClusterRole", decoded::<rbac::v1::ClusterRole>),
+        ("batch/v1", "CronJob", decode::<batch::v1::CronJob>),
+        ("batch/v1", "Job", decode::<batch::v1::Job>),
+        ("coordination.k8s.io/v1", "Lease", decode::<coordination::v1::Lease>),
+        ("discovery.k8s.io/v1", "EndpointSlice", decode::<discovery::v1::EndpointSlice>),
+        ("networking.k8s.io/v1", "Ingress", decode::<networking::v1::Ingress>),
+        ("networking.k8s.io/v1", "IngressClass", decode::<networking::v1::IngressClass>),
+        ("networking.k8s.io/v1", "NetworkPolicy", decode::<networking::v1::NetworkPolicy>),
+        ("policy/v1", "PodDisruptionBudget", decode::<policy::v1::PodDisruptionBudget>),
+        ("rbac.authorization.k8s.io/v1", "ClusterRole", decode::<rbac::v1::ClusterRole>),
         (
             "rbac.authorization.k8s.io/v1",
             "ClusterRoleBinding",
-            decoded::<rbac::v1::ClusterRoleBinding>,
+            decode::<rbac::v1::ClusterRoleBinding>,
         ),
-        ("rbac.authorization.k8s.io/v1", "Role", decoded::<rbac::v1::Role>),
-        ("rbac.authorization.k8s.io/v1", "RoleBinding", decoded::<rbac::v1::RoleBinding>),
-        ("scheduling.k8s.io/v1", "PriorityClass", decoded::<scheduling::v1::PriorityClass>),
-        ("storage.k8s.io/v1", "CSIDriver", decoded::<storage::v1::CSIDriver>),
-        ("storage.k8s.io/v1", "StorageClass", decoded::<storage::v1::StorageClass>),
-        ("storage.k8s.io/v1", "VolumeAttachment", decoded::<storage::v1::VolumeAttachment>),
+        ("rbac.authorization.k8s.io/v1", "Role", decode::<rbac::v1::Role>),
+        ("rbac.authorization.k8s.io/v1", "RoleBinding", decode::<rbac::v1::RoleBinding>),
+        ("scheduling.k8s.io/v1", "PriorityClass", decode::<scheduling::v1::PriorityClass>),
+        ("storage.k8s.io/v1", "CSIDriver", decode::<storage::v1::CSIDriver>),
+        ("storage.k8s.io/v1", "StorageClass", decode::<storage::v1::StorageClass>),
+        ("storage.k8s.io/v1", "VolumeAttachment", decode::<storage::v1::VolumeAttachment>),
     ]
 };
 
-/// What the API server says of a value of the wrong type.
-pub(in crate::manifest) fn unhandled(api_version: &str, kind: &str, misfit: &Misfit) -> String {
+/// Returns the API server's message for an object with a value of the wrong type.
+pub(in crate::manifest) fn unhandled(api_version: &str, kind: &str, error: &Misfit) -> String {
     let version = api_version.rsplit('/').next().unwrap_or_default();
-    format!("{kind} in version \"{version}\" cannot be handled as a {kind}: {misfit}")
+    format!("{kind} in version \"{version}\" cannot be handled as a {kind}: {error}")
 }
 
-/// Decodes by version and kind; `None` for a kind that is not among the API server's own.
+/// Decodes an object strictly. Returns `None` if its version and kind are not in [`KINDS`].
 pub(in crate::manifest) fn decode_object(
     api_version: &str,
     kind: &str,
@@ -321,29 +358,34 @@ pub(in crate::manifest) fn decode_object(
     KINDS
         .iter()
         .find(|(version, name, _)| (*version, *name) == (api_version, kind))
-        .map(|(_, _, decode)| decode(value))
+        .map(|(_, _, decode_kind)| decode_kind(value))
 }
 
-/// Whether objects of this kind can have a field at the pointer; `None` for a kind that is not
-/// among the API server's own.
-pub(crate) fn has_field(api_version: &str, kind: &str, at: &str) -> Option<bool> {
+/// Whether objects of this kind can have a field at the pointer. Returns `None` if the version and
+/// kind are not in [`KINDS`].
+pub(crate) fn has_field(api_version: &str, kind: &str, field_pointer: &str) -> Option<bool> {
+    // Build an object with nothing but a null at that field, from the inside out. Each list has one
+    // item, so each index in the pointer becomes 0.
     let mut object = Value::Null;
-    let mut leaf = String::new();
-    for token in at.trim_start_matches('/').rsplit('/') {
-        let is_index = token.parse::<usize>().is_ok();
-        object = if is_index {
-            Value::Array(vec![object])
+    let mut null_pointer = String::new();
+    for token in field_pointer.trim_start_matches('/').rsplit('/') {
+        let new_token = if is_index(token) {
+            object = Value::Array(vec![object]);
+            "0"
         } else {
-            Value::Object(Map::from_iter([(pointer::unescape(token), object)]))
+            object = Value::Object(Map::from_iter([(pointer::unescape(token), object)]));
+            token
         };
-        leaf = format!("/{}{leaf}", if is_index { "0" } else { token });
+        null_pointer = format!("/{new_token}{null_pointer}");
     }
+
     let decoded = decode_object(api_version, kind, &object)?;
-    // The null at the end need not fit the type of its field.
-    Some(decoded.unknown.is_empty() && decoded.misfit.is_none_or(|misfit| misfit.at == leaf))
+    // The null itself need not fit the type of its field.
+    let parents_fit = decoded.misfit.is_none_or(|error| error.at == null_pointer);
+    Some(decoded.unknown.is_empty() && parents_fit)
 }
 
-/// The kind of this version that differs from `kind` only in case.
+/// Returns the correct spelling of a kind that is wrong only in its case.
 pub(in crate::manifest) fn meant_kind(api_version: &str, kind: &str) -> Option<&'static str> {
     KINDS
         .iter()
@@ -353,10 +395,10 @@ pub(in crate::manifest) fn meant_kind(api_version: &str, kind: &str) -> Option<&
         .map(|(_, name, _)| *name)
 }
 
-/// Whether the API server has a kind that is not decoded, but in another version:
-/// `extensions/v1beta1`, or `v1` where `apps/v1` is meant.
+/// For an object that [`decode_object`] does not know: whether the API server has its kind under
+/// another API version. Examples are `extensions/v1beta1`, or `v1` where `apps/v1` is meant.
 pub(in crate::manifest) fn is_served_elsewhere(api_version: &str, kind: &str) -> bool {
-    const RETIRED: &[&str] = &[
+    const GROUPS_WITH_RETIRED_VERSIONS: &[&str] = &[
         "extensions",
         "apps",
         "batch",
@@ -367,20 +409,22 @@ pub(in crate::manifest) fn is_served_elsewhere(api_version: &str, kind: &str) ->
         "storage.k8s.io",
     ];
     let group = api_version.split_once('/').map_or("", |(group, _)| group);
-    KINDS.iter().any(|(_, name, _)| *name == kind) && (group.is_empty() || RETIRED.contains(&group))
+    let is_built_in_group = group.is_empty() || GROUPS_WITH_RETIRED_VERSIONS.contains(&group);
+    is_built_in_group && KINDS.iter().any(|(_, name, _)| *name == kind)
 }
 
 /// Checks an object against the schema of its kind. An unknown kind passes.
 ///
 /// # Errors
-/// The first value of a wrong type or the first unknown field, in the API server's words.
+/// Returns the API server's message for the first value of a wrong type, or else for the first
+/// unknown field.
 pub fn check(api_version: &str, kind: &str, object: &Value) -> Result<(), String> {
     let Some(decoded) = decode_object(api_version, kind, object) else { return Ok(()) };
-    match (decoded.misfit, decoded.unknown.first()) {
-        (Some(misfit), _) => Err(unhandled(api_version, kind, &misfit)),
-        (None, Some(at)) => {
-            Err(format!(".{}: field not declared in schema", pointer::dotted(object, at)))
-        }
-        (None, None) => Ok(()),
+    if let Some(error) = &decoded.misfit {
+        return Err(unhandled(api_version, kind, error));
     }
+    if let Some(field) = decoded.unknown.first() {
+        return Err(format!(".{}: field not declared in schema", pointer::dotted(object, field)));
+    }
+    Ok(())
 }

@@ -1,11 +1,12 @@
-//! Whether labels match a selector, as controllers, Services, budgets, policies and the scheduler
-//! decide it.
+//! Matches labels against selectors, as controllers, Services, PodDisruptionBudgets,
+//! NetworkPolicies and the scheduler do.
 
 use super::json::{labels, list, map, text};
 use serde_json::{Map, Value};
+use std::cmp::Ordering;
 
-/// Whether a label selector (`matchLabels`, `matchExpressions`) matches; an empty one matches
-/// everything, none (null) nothing.
+/// Whether a label selector (`matchLabels`, `matchExpressions`) matches the labels. An empty
+/// selector matches everything, and a null selector matches nothing.
 #[must_use]
 pub fn matches(selector: &Value, labels: &Map<String, Value>) -> bool {
     !selector.is_null()
@@ -13,35 +14,43 @@ pub fn matches(selector: &Value, labels: &Map<String, Value>) -> bool {
         && list(selector, "/matchExpressions").iter().all(|expression| meets(expression, labels))
 }
 
-/// Whether a plain map, as in a Service, matches; an empty one matches nothing.
+/// Whether a selector that is a plain map, like a Service's, matches the labels. An empty map
+/// matches nothing.
 #[must_use]
 pub fn selects(wanted: &Value, labels: &Map<String, Value>) -> bool {
     wanted.as_object().is_some_and(|wanted| !wanted.is_empty() && holds(wanted, labels))
 }
 
-/// Whether all of `wanted` are among the labels; where nothing is wanted, they are.
+/// Whether every entry of `wanted` is among the labels. True if `wanted` is empty.
 #[must_use]
 pub fn holds(wanted: &Map<String, Value>, labels: &Map<String, Value>) -> bool {
     wanted.iter().all(|(key, value)| labels.get(key) == Some(value))
 }
 
-/// One requirement: `{key, operator, values}`. `Gt` and `Lt` compare whole numbers; selectors of
-/// nodes alone may have them.
+/// Whether the labels meet one entry of `matchExpressions`: `{key, operator, values}`.
+///
+/// `Gt` and `Lt` compare integers. Only node selectors may use them.
 #[must_use]
 pub fn meets(requirement: &Value, labels: &Map<String, Value>) -> bool {
     let label = labels.get(text(requirement, "/key"));
     let values = list(requirement, "/values");
-    let number = |value: &Value| value.as_str().and_then(|text| text.parse::<i64>().ok());
-    let numbers = || Some((label.and_then(number)?, values.first().and_then(number)?));
+
     match text(requirement, "/operator") {
         "In" => label.is_some_and(|label| values.contains(label)),
         "NotIn" => label.is_none_or(|label| !values.contains(label)),
         "Exists" => label.is_some(),
         "DoesNotExist" => label.is_none(),
-        "Gt" => numbers().is_some_and(|(label, bound)| label > bound),
-        "Lt" => numbers().is_some_and(|(label, bound)| label < bound),
+        "Gt" => compare_integers(label, values.first()) == Some(Ordering::Greater),
+        "Lt" => compare_integers(label, values.first()) == Some(Ordering::Less),
         _ => false,
     }
+}
+
+/// Compares two strings as integers. Returns `None` if either is missing or not an integer.
+fn compare_integers(label: Option<&Value>, bound: Option<&Value>) -> Option<Ordering> {
+    let label: i64 = label?.as_str()?.parse().ok()?;
+    let bound: i64 = bound?.as_str()?.parse().ok()?;
+    Some(label.cmp(&bound))
 }
 
 /// Whether a pod or its template has an anti-affinity or a spread constraint that selects its own
@@ -50,13 +59,14 @@ pub(crate) fn is_spread(pod: &Value) -> bool {
     spreading_terms(pod).any(|term| matches(&term["labelSelector"], labels(pod)))
 }
 
-/// The terms of its anti-affinity, required or preferred, and its spread constraints.
+/// Returns a pod's anti-affinity terms, both required and preferred, and its topology spread
+/// constraints.
 pub(crate) fn spreading_terms(pod: &Value) -> impl Iterator<Item = &Value> {
-    let rules =
-        map(pod, "/spec/affinity/podAntiAffinity").values().flat_map(|rules| list(rules, ""));
-    rules
-        .map(|rule| rule.get("podAffinityTerm").unwrap_or(rule))
-        .chain(list(pod, "/spec/topologySpreadConstraints"))
+    let rule_lists = map(pod, "/spec/affinity/podAntiAffinity").values();
+    let rules = rule_lists.flat_map(|rules| list(rules, ""));
+    // A preferred rule wraps its term in `podAffinityTerm`; a required rule is the term itself.
+    let terms = rules.map(|rule| rule.get("podAffinityTerm").unwrap_or(rule));
+    terms.chain(list(pod, "/spec/topologySpreadConstraints"))
 }
 
 #[cfg(test)]

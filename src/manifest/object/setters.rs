@@ -1,14 +1,15 @@
-//! Sets fields of API objects, held as JSON. Missing parents are made.
+//! Sets fields of Kubernetes objects that are held as JSON. Missing parents are created.
 
 use super::pointer::unescape;
 use serde_json::{Map, Value};
 
-/// The field `name` of an object, made an object where it is none.
+/// Returns the field `name`, and inserts it as null if it is missing. If `object` is not a map, an
+/// empty map replaces it first.
 pub(crate) fn entry<'a>(object: &'a mut Value, name: &str) -> &'a mut Value {
     map_mut(object).entry(name).or_insert(Value::Null)
 }
 
-/// The map inside `value`, made one where it is none.
+/// Returns `value` as a map. If it is not one, an empty map replaces it first.
 pub(crate) fn map_mut(value: &mut Value) -> &mut Map<String, Value> {
     if !value.is_object() {
         *value = Value::Object(Map::new());
@@ -19,18 +20,21 @@ pub(crate) fn map_mut(value: &mut Value) -> &mut Map<String, Value> {
     }
 }
 
-/// Puts `value` at `pointer` where nothing stands there yet, or an empty text; parents are made.
+/// Sets the field at `pointer` if it is missing, null or an empty string.
 pub(crate) fn default(object: &mut Value, pointer: &str, value: Value) {
     if object.pointer(pointer).is_none_or(is_unset) {
         set(object, pointer, value);
     }
 }
 
-/// Puts in what the object lacks of `defaults`, which has its form; parents are made.
+/// Recursively copies each field of `defaults` that is missing, null or an empty string in
+/// `object`.
 pub(crate) fn complete(object: &mut Value, defaults: Value) {
     match defaults {
         Value::Object(fields) if !fields.is_empty() => {
-            fields.into_iter().for_each(|(name, value)| complete(entry(object, &name), value));
+            for (name, value) in fields {
+                complete(entry(object, &name), value);
+            }
         }
         value if is_unset(object) => *object = value,
         _ => {}
@@ -41,7 +45,11 @@ fn is_unset(value: &Value) -> bool {
     value.is_null() || *value == ""
 }
 
-/// Puts `value` at `pointer`, whose names are those of fields; parents are made.
+/// Sets the field at `pointer`. Each token of the pointer is a field name, never a list index.
 pub(crate) fn set(object: &mut Value, pointer: &str, value: Value) {
-    *pointer.split('/').skip(1).fold(object, |place, name| entry(place, &unescape(name))) = value;
+    let mut field = object;
+    for token in pointer.split('/').skip(1) {
+        field = entry(field, &unescape(token));
+    }
+    *field = value;
 }

@@ -1,4 +1,7 @@
-//! A YAML tree with marks, aliases shared, and its expansion into JSON with places under a limit.
+//! The tree of a parsed YAML document, and its conversion to JSON.
+//!
+//! Each node has its position in the file, and an alias shares the node of its anchor. JSON has no
+//! aliases, so a small document can expand to a huge one. The conversion therefore has a limit.
 
 use super::{
     guard::{Cost, Guard, Refused},
@@ -8,16 +11,20 @@ use crate::manifest::Place;
 use serde_json::{Map, Value};
 use std::{borrow::Cow, path::PathBuf, rc::Rc, sync::Arc};
 
-/// Levels of nesting, aliases followed.
+/// The maximum number of nested levels, with aliases followed.
 pub(in crate::manifest) const MAX_DEPTH: usize = 128;
 
-/// Text that is not the YAML that Kubernetes reads.
+/// The initial size in bytes of the buffer for the current JSON pointer.
+const POINTER_CAPACITY: usize = 128;
+
+/// An error in a text that Kubernetes would not accept as YAML.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(in crate::manifest) struct YamlError {
     pub(in crate::manifest) place: Place,
     pub(in crate::manifest) words: String,
 }
 
+/// A position in a text. Lines and columns count from 1.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::manifest) struct Mark {
     pub(in crate::manifest) line: u64,
@@ -34,11 +41,13 @@ impl Mark {
     }
 }
 
+/// A YAML value with its position and size.
 #[derive(Debug)]
 pub(in crate::manifest) struct Node<'t> {
     pub(in crate::manifest) mark: Mark,
+    /// The number of nested levels in this node.
     pub(in crate::manifest) depth: usize,
-    /// How many values it is when aliases are followed.
+    /// The number of values in this node, with aliases followed.
     pub(in crate::manifest) weight: usize,
     pub(in crate::manifest) kind: Kind<'t>,
 }
@@ -46,9 +55,10 @@ pub(in crate::manifest) struct Node<'t> {
 /// A key of a mapping with its value.
 pub(in crate::manifest) type Entry<'t> = (Key<'t>, Rc<Node<'t>>);
 
+/// The content of a [`Node`].
 #[derive(Debug)]
 pub(in crate::manifest) enum Kind<'t> {
-    /// A string, which most often is a part of the file's text.
+    /// A string, usually borrowed from the file's text.
     Text(Cow<'t, str>),
     /// Any other scalar.
     Scalar(Value),
@@ -57,26 +67,29 @@ pub(in crate::manifest) enum Kind<'t> {
 }
 
 impl<'t> Kind<'t> {
-    /// What is directly in it.
+    /// Returns the items of a list, or the values of a map.
     pub(in crate::manifest) fn children(&self) -> impl Iterator<Item = &Rc<Node<'t>>> {
-        let (items, entries): (&[Rc<Node<'t>>], &[Entry<'t>]) = match self {
-            Self::Text(_) | Self::Scalar(_) => (&[], &[]),
-            Self::List(items) => (items, &[]),
-            Self::Map(entries) => (&[], entries),
-        };
+        // At most one of the two is not empty. Chaining them gives all variants one return type.
+        let items: &[Rc<Node<'t>>] = if let Self::List(items) = self { items } else { &[] };
+        let entries: &[Entry<'t>] = if let Self::Map(entries) = self { entries } else { &[] };
         items.iter().chain(entries.iter().map(|(_, value)| value))
     }
 }
 
+/// The key of an entry in a mapping.
 #[derive(Clone, Debug)]
 pub(in crate::manifest) struct Key<'t> {
     pub(in crate::manifest) text: Cow<'t, str>,
     pub(in crate::manifest) mark: Mark,
+    /// Whether this is the merge key `<<`.
     pub(in crate::manifest) merge: bool,
 }
 
 impl Node<'_> {
-    /// The document as JSON. Its values are counted first, so that a bomb costs nothing.
+    /// Converts the document to JSON, and appends the JSON pointer and location of each field and
+    /// list item to `places`.
+    ///
+    /// The values are counted first, so that an alias bomb is refused before it costs anything.
     pub(in crate::manifest) fn to_json(
         &self,
         guard: &Guard,
@@ -84,19 +97,27 @@ impl Node<'_> {
         file: &Arc<PathBuf>,
     ) -> Result<Value, YamlError> {
         if let Err(refused) = guard.spend(Cost::Values, self.weight) {
-            let mut heaviest = self;
-            while let Some(child) =
-                heaviest.kind.children().find(|child| child.weight > Cost::Values.limit())
-            {
-                heaviest = child;
-            }
-            return Err(too_much(refused, heaviest.mark, file));
+            return Err(too_much(refused, self.innermost_oversized_mark(), file));
         }
+
         places.reserve(self.weight);
-        self.expand(guard, &mut String::with_capacity(128), places, file)
+        self.expand(guard, &mut String::with_capacity(POINTER_CAPACITY), places, file)
     }
 
-    /// The recursion is at most [`MAX_DEPTH`] deep, which the composer has seen to.
+    /// Returns the position of the innermost node that alone has more values than the limit, or
+    /// the position of this node if none below it does.
+    fn innermost_oversized_mark(&self) -> Mark {
+        let limit = Cost::Values.limit();
+        let mut node = self;
+        while let Some(child) = node.kind.children().find(|child| child.weight > limit) {
+            node = child;
+        }
+        node.mark
+    }
+
+    /// Converts this node, which is at `pointer` in the document.
+    ///
+    /// The recursion is bounded, because the parser refuses more than [`MAX_DEPTH`] levels.
     fn expand(
         &self,
         guard: &Guard,
@@ -104,46 +125,48 @@ impl Node<'_> {
         places: &mut Vec<(String, Place)>,
         file: &Arc<PathBuf>,
     ) -> Result<Value, YamlError> {
-        let length = pointer.len();
-        let text = if let Kind::Text(text) = &self.kind { text.len() } else { 0 };
+        let pointer_length = pointer.len();
+        let text_length = if let Kind::Text(text) = &self.kind { text.len() } else { 0 };
         guard
-            .spend(Cost::Content, length + text)
+            .spend(Cost::Content, pointer_length + text_length)
             .map_err(|refused| too_much(refused, self.mark, file))?;
-        Ok(match &self.kind {
-            Kind::Text(text) => Value::from(&**text),
-            Kind::Scalar(value) => value.clone(),
+
+        match &self.kind {
+            Kind::Text(text) => Ok(Value::from(&**text)),
+            Kind::Scalar(value) => Ok(value.clone()),
             Kind::List(items) => {
                 let mut list = Vec::with_capacity(items.len());
                 for (index, item) in items.iter().enumerate() {
                     pointer::push_index(pointer, index);
                     places.push((pointer.clone(), item.mark.place(file)));
                     list.push(item.expand(guard, pointer, places, file)?);
-                    pointer.truncate(length);
+                    pointer.truncate(pointer_length);
                 }
-                Value::Array(list)
+                Ok(Value::Array(list))
             }
             Kind::Map(entries) => {
                 let mut map = Map::with_capacity(entries.len());
-                for (key, value) in entries {
+                for (key, node) in entries {
                     pointer::push(pointer, &key.text);
                     places.push((pointer.clone(), key.mark.place(file)));
-                    map.insert(
-                        String::from(&*key.text),
-                        value.expand(guard, pointer, places, file)?,
-                    );
-                    pointer.truncate(length);
+                    let value = node.expand(guard, pointer, places, file)?;
+                    map.insert(String::from(&*key.text), value);
+                    pointer.truncate(pointer_length);
                 }
-                Value::Object(map)
+                Ok(Value::Object(map))
             }
-        })
+        }
     }
 }
 
+/// Returns the error for a document that exceeds a size limit at `mark`.
 pub(in crate::manifest) fn too_much(
     refused: Refused,
     mark: Mark,
     file: &Arc<PathBuf>,
 ) -> YamlError {
-    let words = format!("this {refused}, aliases followed: is it meant to be a manifest?");
-    YamlError { place: mark.place(file), words }
+    YamlError {
+        place: mark.place(file),
+        words: format!("this {refused}, aliases followed: is it meant to be a manifest?"),
+    }
 }

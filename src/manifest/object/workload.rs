@@ -1,37 +1,40 @@
-//! One view over everything that has a pod template, whatever its kind.
+//! A common view of all objects that run pods, whatever their kind, and of their containers.
 
 use super::{json, pointer};
 use crate::manifest::{ImageRef, ManifestSet, Object};
 use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 
-/// The labels by which a Service selects one pod of a StatefulSet. No template has them.
+/// With this label and [`POD_INDEX`], a Service can select one pod of a StatefulSet. The controller
+/// adds both, so no pod template has them.
 pub(in crate::manifest) const POD_NAME: &str = "statefulset.kubernetes.io/pod-name";
 pub(super) const POD_INDEX: &str = "apps.kubernetes.io/pod-index";
 
 /// An object with a pod template, or a pod.
 #[derive(Clone, Copy, Debug)]
 pub struct Workload<'s> {
-    /// The object.
+    /// The Deployment, StatefulSet, Pod or other object.
     pub object: &'s Object,
-    /// The pointer to the template; empty for a pod.
+    /// The JSON pointer to the pod template; empty for a Pod.
     pub template: &'static str,
 }
 
-/// A container of a template.
+/// A container of a workload.
 #[derive(Clone, Debug)]
 pub struct Container<'s> {
-    /// Whose template it is in.
+    /// The workload that has this container.
     pub workload: Workload<'s>,
+    /// The JSON pointer to the container in the workload's object, such as
     /// `/spec/template/spec/containers/0`.
     pub pointer: String,
     /// The container's own JSON.
     pub json: &'s Value,
-    /// It runs before the others, and ends.
+    /// Whether it is an init container that must end before the others start. False for a sidecar.
     pub init: bool,
 }
 
 impl<'s> Workload<'s> {
-    /// The object as a workload; `None` where it has no pods.
+    /// Returns the object as a workload, or `None` if its kind runs no pods.
     #[must_use]
     pub fn of(object: &'s Object) -> Option<Self> {
         let template = match object.kind() {
@@ -48,22 +51,22 @@ impl<'s> Workload<'s> {
         Some(Self { object, template })
     }
 
-    /// The pointer to the pod's specification.
+    /// Returns the JSON pointer to the pod spec.
     #[must_use]
     pub fn pod_spec(&self) -> String {
         [self.template, "/spec"].concat()
     }
 
-    /// The labels that its pods will have.
+    /// Returns the labels of the pod template.
     #[must_use]
     pub fn labels(&self) -> &'s Map<String, Value> {
         json::labels(self.object.at(self.template).unwrap_or(&Value::Null))
     }
 
-    /// The labels of its pods, with those that its controller adds and the manifests decide. Each
-    /// pod of a StatefulSet has its own.
+    /// Returns the labels of its pods, including the predictable ones that its controller adds.
+    /// There is one entry for each pod of a StatefulSet, and a single entry for any other kind.
     pub(crate) fn pod_labels(&self) -> Vec<Map<String, Value>> {
-        const MOST_PODS: u64 = 256;
+        const MAX_PODS: u64 = 256;
         let name = self.object.name();
         let mut labels = self.labels().clone();
         if self.object.kind() == "Job" {
@@ -75,11 +78,11 @@ impl<'s> Workload<'s> {
         }
 
         let first = self.object.at("/spec/ordinals/start").and_then(Value::as_u64).unwrap_or(0);
-        let count = self.replicas().unwrap_or(1).clamp(1, MOST_PODS);
+        let count = self.replicas().unwrap_or(1).clamp(1, MAX_PODS);
         (first..first.saturating_add(count)).map(|ordinal| self.labels_of_pod(ordinal)).collect()
     }
 
-    /// The labels of one pod of a StatefulSet.
+    /// Returns the labels of one pod of a StatefulSet.
     pub(super) fn labels_of_pod(&self, ordinal: u64) -> Map<String, Value> {
         let mut labels = self.labels().clone();
         labels.insert(POD_NAME.into(), format!("{}-{ordinal}", self.object.name()).into());
@@ -87,8 +90,8 @@ impl<'s> Workload<'s> {
         labels
     }
 
-    /// How many pods it asks for: 1 where nothing is written, and for a pod and each run of a job;
-    /// `None` for one a node.
+    /// Returns the desired number of pods. That is 1 if `replicas` is not set, for a Pod, and for
+    /// each run of a Job. Returns `None` for a DaemonSet, which has one pod on each node.
     #[must_use]
     pub fn replicas(&self) -> Option<u64> {
         match self.object.kind() {
@@ -98,117 +101,126 @@ impl<'s> Workload<'s> {
         }
     }
 
-    /// Whether its pods are meant to run for good.
+    /// Whether its pods are meant to keep running, unlike those of a Job or CronJob.
     #[must_use]
     pub fn lasts(&self) -> bool {
         !matches!(self.object.kind(), "Job" | "CronJob")
     }
 
-    /// A Job of this name that runs its pods, as `kubectl create job --from` makes one of a
-    /// CronJob. Its fields keep their places.
+    /// Returns a Job with this name that runs the workload's pods, as `kubectl create job --from`
+    /// makes one from a CronJob. The fields keep their source locations.
     pub(crate) fn as_job(&self, name: &str) -> Object {
-        let (object, root) =
-            (self.object, self.template.strip_suffix("/spec/template").unwrap_or_default());
-        let own = object.at(root).unwrap_or(&Value::Null);
+        let object = self.object;
+        // The part whose spec has the pod template: a CronJob's `jobTemplate`, or the whole object.
+        let source_pointer = self.template.strip_suffix("/spec/template").unwrap_or_default();
+        let source = object.at(source_pointer).unwrap_or(&Value::Null);
+
         let mut spec = if self.lasts() {
-            json!({ "template": own["spec"]["template"] })
+            json!({ "template": source["spec"]["template"] })
         } else {
-            own["spec"].clone()
+            source["spec"].clone()
         };
-        // The selector of a Job must match no pod of another.
+        // The selector of the new Job must not match the pods of another Job.
         for field in ["/selector", "/manualSelector"] {
             pointer::remove(&mut spec, field);
         }
-        let metadata =
-            json!({ "name": name, "namespace": object.namespace(), "labels": json::labels(own) });
-        let places = object
-            .places
-            .iter()
-            .filter_map(|(at, place)| Some((at.strip_prefix(root)?.to_owned(), place.clone())));
+
+        let metadata = json!({
+            "name": name,
+            "namespace": object.namespace(),
+            "labels": json::labels(source),
+        });
         let json =
             json!({ "apiVersion": "batch/v1", "kind": "Job", "metadata": metadata, "spec": spec });
-        Object { json, places: places.collect(), place: object.place.clone() }
+
+        let mut places = BTreeMap::new();
+        for (field, place) in &object.places {
+            if let Some(field_in_job) = field.strip_prefix(source_pointer) {
+                places.insert(field_in_job.to_owned(), place.clone());
+            }
+        }
+        Object { json, places, place: object.place.clone() }
     }
 
-    /// Its containers in order, those that run first (`initContainers`) first; a side car among
-    /// them is not `init`.
+    /// Returns all containers in order, beginning with `initContainers`.
     pub fn containers(&self) -> impl Iterator<Item = Container<'s>> + use<'s> {
-        let workload = *self;
-        let of = move |field: &str, init: bool| {
-            let pointer = [workload.template, "/spec/", field].concat();
-            workload.object.items_at(&pointer).map(move |(pointer, json)| Container {
-                workload,
-                pointer,
-                json,
-                init: init && json["restartPolicy"] != "Always",
-            })
-        };
-        of("initContainers", true).chain(of("containers", false))
+        self.containers_in_field("initContainers").chain(self.containers_in_field("containers"))
     }
 
-    /// The volume of a name, with its pointer.
+    fn containers_in_field(self, field: &str) -> impl Iterator<Item = Container<'s>> + use<'s> {
+        let is_init_field = field == "initContainers";
+        let list_pointer = [self.template, "/spec/", field].concat();
+        self.object.items_at(&list_pointer).map(move |(pointer, json)| {
+            // An init container that always restarts is a sidecar.
+            let init = is_init_field && json["restartPolicy"] != "Always";
+            Container { workload: self, pointer, json, init }
+        })
+    }
+
+    /// Returns the volume with this name, and its JSON pointer.
     #[must_use]
     pub fn volume(&self, name: &str) -> Option<(String, &'s Value)> {
-        let volumes = self.object.items_at(&[self.template, "/spec/volumes"].concat());
-        volumes.into_iter().find(|(_, volume)| {
-            pointer::field(volume, "name").and_then(Value::as_str) == Some(name)
-        })
+        let mut volumes = self.object.items_at(&[self.template, "/spec/volumes"].concat());
+        volumes.find(|(_, volume)| has_name(volume, name))
     }
 
-    /// The claim template of a name, with its pointer.
+    /// Returns the volume claim template with this name, and its JSON pointer.
     #[must_use]
     pub fn claim_template(&self, name: &str) -> Option<(String, &'s Value)> {
-        let templates = self.object.items_at("/spec/volumeClaimTemplates");
-        templates.into_iter().find(|(_, template)| {
-            template.pointer("/metadata/name").and_then(Value::as_str) == Some(name)
-        })
+        let mut templates = self.object.items_at("/spec/volumeClaimTemplates");
+        templates.find(|(_, template)| has_name(&template["metadata"], name))
     }
 }
 
 impl<'s> Container<'s> {
-    /// Whether root has this capability in it. Only for those that a container has by default.
+    /// Whether root has this Linux capability in the container. Only valid for the capabilities
+    /// that a container has by default.
     pub(crate) fn has_capability(&self, name: &str) -> bool {
-        let is_in = |list: &str| {
-            self.items(&format!("securityContext/capabilities/{list}"))
-                .filter_map(|(_, entry)| entry.as_str())
-                .any(|entry| entry == name || entry.eq_ignore_ascii_case("ALL"))
-        };
-        is_in("add") || !is_in("drop") || self.json["securityContext"]["privileged"] == true
+        self.lists_capability("add", name)
+            || !self.lists_capability("drop", name)
+            || self.json["securityContext"]["privileged"] == true
     }
 
-    /// Its name.
+    /// Whether the list `add` or `drop` has this capability, or `ALL`.
+    fn lists_capability(&self, list: &str, name: &str) -> bool {
+        self.items(&format!("securityContext/capabilities/{list}"))
+            .filter_map(|(_, entry)| entry.as_str())
+            .any(|entry| entry == name || entry.eq_ignore_ascii_case("ALL"))
+    }
+
+    /// Returns the name; empty if it is not set.
     #[must_use]
     pub fn name(&self) -> &'s str {
         pointer::field(self.json, "name").and_then(Value::as_str).unwrap_or_default()
     }
 
-    /// Its image.
+    /// Returns the parsed image reference.
     #[must_use]
     pub fn image(&self) -> ImageRef {
-        ImageRef::parse(
-            pointer::field(self.json, "image").and_then(Value::as_str).unwrap_or_default(),
-        )
+        let reference = pointer::field(self.json, "image").and_then(Value::as_str);
+        ImageRef::parse(reference.unwrap_or_default())
     }
 
-    /// The items of a list field (`env`, `ports`, `volumeMounts`), each with its pointer.
+    /// Returns the items of a list field (`env`, `ports`, `volumeMounts`), each with its JSON
+    /// pointer.
     pub fn items(&self, field: &str) -> impl Iterator<Item = (String, &'s Value)> + use<'s> {
-        let above = [&self.pointer, "/", field].concat();
-        json::list(self.json, &above[self.pointer.len()..])
+        let list_pointer = [&self.pointer, "/", field].concat();
+        let pointer_in_container = &list_pointer[self.pointer.len()..];
+        let items = json::list(self.json, pointer_in_container);
+        items
             .iter()
             .enumerate()
-            .map(move |(index, item)| (pointer::item(&above, index), item))
+            .map(move |(index, item)| (pointer::item(&list_pointer, index), item))
     }
 
-    /// The number of a container port by its name, in this container.
+    /// Returns the number of this container's port with this name.
     #[must_use]
     pub fn port_named(&self, name: &str) -> Option<u16> {
-        let mut ports = self
-            .items("ports")
-            .filter(|(_, port)| port.get("name").and_then(Value::as_str) == Some(name));
-        ports.next().and_then(|(_, port)| number(port.get("containerPort")?))
+        let port = json::list(self.json, "/ports").iter().find(|port| has_name(port, name))?;
+        number(port.get("containerPort")?)
     }
 
-    /// The container ports that are written, in order.
+    /// Returns the numbers of the declared container ports, in order.
     #[must_use]
     pub fn ports(&self) -> Vec<u16> {
         json::list(self.json, "/ports")
@@ -218,14 +230,18 @@ impl<'s> Container<'s> {
     }
 }
 
-/// A port's number.
+fn has_name(value: &Value, name: &str) -> bool {
+    pointer::field(value, "name").and_then(Value::as_str) == Some(name)
+}
+
+/// Returns the value as a port number, if it is an integer in that range.
 pub(in crate::manifest) fn number(value: &Value) -> Option<u16> {
     value.as_u64().and_then(|number| u16::try_from(number).ok())
 }
 
 #[doc(hidden)]
 impl ManifestSet {
-    /// Everything that has pods.
+    /// Returns all objects that run pods.
     pub fn workloads(&self) -> impl Iterator<Item = Workload<'_>> {
         self.objects.iter().filter_map(Workload::of)
     }

@@ -1,8 +1,11 @@
-//! Gives objects without a namespace the one that `kubectl apply -n` would: as the user states it,
-//! or as the servers show it.
+//! Gives objects without a namespace the one that `kubectl apply -n` would give them.
+//!
+//! The user may state that namespace. Otherwise it is inferred from the Redis servers: from the
+//! host names by which they find each other, or from a server that states a namespace and needs an
+//! object that states none.
 
 use super::{
-    roles::{Call, Server},
+    roles::{Call, Command, Server},
     stand_in::{makers::Maker, nearly::is_nearly, references::Reference},
 };
 use crate::manifest::{
@@ -12,46 +15,67 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 const DEFAULT: &str = "default";
-const FIELD: &str = "/metadata/namespace";
-/// Among the places of an object whose namespace was inferred: the host name or the object that
-/// shows it.
+const NAMESPACE_FIELD: &str = "/metadata/namespace";
+const MAX_NAMESPACE_LENGTH: usize = 63;
+
+/// A key in `Object::places` that marks an object whose namespace was inferred. Its place is the
+/// evidence: a host name, or an object that a server needs.
 const INFERRED_FROM: &str = "/inferred-namespace";
-/// Among the places of an object that shows the namespace, because a server needs it there.
-const NEEDED: &str = "/needed-in-namespace";
+/// A key in `Object::places` that marks an object which a server needs in the server's namespace.
+const NEEDED_BY_SERVER: &str = "/needed-in-namespace";
+
+/// A namespace that the manifests suggest, with the place that suggests it.
+struct NamespaceEvidence {
+    namespace: String,
+    place: Place,
+}
+
+/// An object without a namespace that a server needs in the namespace that the server states.
+struct ObjectNeededByServer {
+    /// The object's index in the set.
+    position: usize,
+    namespace: String,
+}
 
 impl Object {
-    /// Whether it is in `default` only because its file names no namespace.
+    /// Whether the object is in `default` only because its file names no namespace.
     fn lacks_namespace(&self) -> bool {
-        self.namespace() == DEFAULT && !self.places.contains_key(FIELD)
+        self.namespace() == DEFAULT && !self.places.contains_key(NAMESPACE_FIELD)
+    }
+
+    /// Whether `kubectl apply -n` would decide the object's namespace.
+    fn follows_namespace_flag(&self) -> bool {
+        self.lacks_namespace() && !self.is_of_compose()
     }
 
     pub(crate) fn has_inferred_namespace(&self) -> bool {
         self.places.contains_key(INFERRED_FROM)
     }
 
-    /// Whether it states no namespace, and a server that states one needs it there.
+    /// Whether the object states no namespace, and a server that states one needs the object there.
     pub(crate) fn shows_namespace(&self) -> bool {
-        self.places.contains_key(NEEDED)
+        self.places.contains_key(NEEDED_BY_SERVER)
     }
 
-    /// Moves it into an inferred namespace, unless it has its own.
+    /// Moves the object into an inferred namespace, unless it states its own.
     pub(crate) fn assume_namespace(&mut self, namespace: &str, evidence: &Place) {
         if self.lacks_namespace() {
-            pointer::set(&mut self.json, FIELD, namespace.into());
+            pointer::set(&mut self.json, NAMESPACE_FIELD, namespace.into());
             self.places.insert(INFERRED_FROM.to_owned(), evidence.clone());
         }
     }
 }
 
 impl ManifestSet {
-    /// [`Self::settle`] for objects that `kubectl apply` sends, and no release.
+    /// Like [`Self::settle`], for objects that `kubectl apply` sends and that belong to no release.
+    /// `stated` is the namespace that the user has named.
     pub(in crate::manifest) fn settle_in(&mut self, stated: Option<&str>, is_kustomized: bool) {
         let names_default = self.objects.iter().any(|object| object.namespace() == DEFAULT);
         if let Some(namespace) = stated {
-            for object in self.objects.iter_mut().filter(|object| {
-                object.namespace().is_empty() && !kinds::is_cluster_scoped(object.kind())
-            }) {
-                pointer::set(&mut object.json, FIELD, namespace.into());
+            for object in &mut self.objects {
+                if object.namespace().is_empty() && !kinds::is_cluster_scoped(object.kind()) {
+                    pointer::set(&mut object.json, NAMESPACE_FIELD, namespace.into());
+                }
             }
         }
 
@@ -61,44 +85,43 @@ impl ManifestSet {
         }
     }
 
-    /// Moves the objects without a namespace into the only one in which the servers look for their
-    /// own Services, or in which they need one of these objects. A kustomization has its own field
-    /// for the latter.
+    /// Moves the objects without a namespace into the one that the servers expect, if there is
+    /// exactly one, and adds a remark about it.
+    ///
+    /// The host names of the servers' own Services come first. Then come the objects that a server
+    /// needs, except in a kustomization, which has its own field for the namespace.
     pub(crate) fn infer_namespace(&mut self, is_kustomized: bool) {
-        let in_hosts = self.namespace_in_hosts();
-        let needed =
-            if in_hosts.is_some() || is_kustomized { Vec::new() } else { self.needed_elsewhere() };
-        let of_needed = needed.first().map(|(position, namespace)| {
-            (namespace.clone(), self.objects[*position].place.clone())
-        });
-        let Some((namespace, place)) = in_hosts.or(of_needed) else { return };
-        for (position, _) in needed {
-            let object = &mut self.objects[position];
-            object.places.insert(NEEDED.to_owned(), object.place.clone());
+        let mut evidence = self.namespace_from_host_names();
+        if evidence.is_none() && !is_kustomized {
+            evidence = self.mark_needed_objects();
         }
+        let Some(NamespaceEvidence { namespace, place }) = evidence else { return };
+
         for object in &mut self.objects {
             object.assume_namespace(&namespace, &place);
         }
 
         let remedy = "state it with --release-namespace";
-        let of_host = || {
+        let message = self.unstated_namespace().unwrap_or_else(|| {
             format!(
                 "the namespace of Redis is in no file, so {namespace} is assumed from this host \
                  name; {remedy}"
             )
-        };
-        let text = self.unstated_namespace().unwrap_or_else(of_host);
-        self.remark(place, text);
+        });
+        self.remark(place, message);
     }
 
-    /// Says which objects lack the namespace that the servers state, and how to state it.
+    /// Returns a message that lists the objects which lack the servers' namespace, and says how to
+    /// state it. Returns `None` if there are no such objects.
     pub(crate) fn unstated_namespace(&self) -> Option<String> {
         let lacking: Vec<&Object> =
             self.objects.iter().filter(|object| object.shows_namespace()).collect();
         let namespace = lacking.first()?.namespace();
+
         let names: Vec<String> =
             lacking.iter().map(|object| format!("{} {}", object.kind(), object.name())).collect();
-        let (verb, them) = if names.len() == 1 { ("states", "it") } else { ("state", "them") };
+        let verb = if names.len() == 1 { "states" } else { "state" };
+        let them = if names.len() == 1 { "it" } else { "them" };
         Some(format!(
             "{} {verb} no namespace and the servers need {them} in {namespace}, so `kubectl apply \
              -n {namespace}` is assumed; add `namespace: {namespace}` to {them}, or pass \
@@ -107,26 +130,43 @@ impl ManifestSet {
         ))
     }
 
-    /// The namespace that was inferred, and the field that shows it.
+    /// Returns the namespace that was inferred, and the place that it was inferred from.
     pub(crate) fn inferred_namespace(&self) -> Option<(&str, &Place)> {
         self.objects
             .iter()
             .find_map(|object| Some((object.namespace(), object.places.get(INFERRED_FROM)?)))
     }
 
-    /// The positions of the objects without a namespace that servers need in their stated one, each
-    /// with that. All must agree.
-    fn needed_elsewhere(&self) -> Vec<(usize, String)> {
-        let unplaced: Vec<(usize, &Object)> = self
-            .objects
-            .iter()
-            .enumerate()
-            .filter(|(_, object)| object.namespace() == DEFAULT)
-            .collect();
-        let is_open =
-            unplaced.iter().all(|(_, object)| object.lacks_namespace() && !object.is_of_compose());
-        if unplaced.is_empty()
-            || !is_open
+    fn objects_in_default(&self) -> impl Iterator<Item = &Object> {
+        self.objects.iter().filter(|object| object.namespace() == DEFAULT)
+    }
+
+    /// Whether `namespace` already has an object with the kind and name of one in `default`.
+    fn has_name_clash(&self, index: &Index<'_>, namespace: &str) -> bool {
+        self.objects_in_default()
+            .any(|object| index.named(object.kind(), namespace, object.name()).is_some())
+    }
+
+    /// Marks the objects that servers need in their own namespace. Returns that namespace, with the
+    /// first of these objects as the evidence.
+    fn mark_needed_objects(&mut self) -> Option<NamespaceEvidence> {
+        let needed = self.find_needed_objects();
+        for needed_object in &needed {
+            let object = &mut self.objects[needed_object.position];
+            object.places.insert(NEEDED_BY_SERVER.to_owned(), object.place.clone());
+        }
+
+        let first = needed.into_iter().next()?;
+        let place = self.objects[first.position].place.clone();
+        Some(NamespaceEvidence { namespace: first.namespace, place })
+    }
+
+    /// Returns the objects without a namespace that servers need in the one that they state.
+    /// Returns nothing if objects are needed in more than one namespace.
+    fn find_needed_objects(&self) -> Vec<ObjectNeededByServer> {
+        let can_move_objects = self.objects_in_default().next().is_some()
+            && self.objects_in_default().all(Object::follows_namespace_flag);
+        if !can_move_objects
             || self.workloads().all(|workload| workload.object.namespace() == DEFAULT)
         {
             return Vec::new();
@@ -134,34 +174,35 @@ impl ManifestSet {
 
         let index = Index::of(self);
         let roles = Roles::of_index(&index);
-        let stated: BTreeSet<&str> =
+        let server_namespaces: BTreeSet<&str> =
             roles.servers().map(|server| server.id.workload.namespace.as_str()).collect();
-        let mut found = Vec::new();
-        for namespace in stated.into_iter().filter(|namespace| *namespace != DEFAULT) {
-            // An object would replace its namesake there.
-            if unplaced
-                .iter()
-                .any(|(_, object)| index.named(object.kind(), namespace, object.name()).is_some())
-            {
+
+        let mut needed = Vec::new();
+        for namespace in server_namespaces {
+            // After a name clash, the moved object would replace the one that is already there.
+            if namespace == DEFAULT || self.has_name_clash(&index, namespace) {
                 continue;
             }
-            let needed = self.needed_in(namespace);
-            let is_needed = |object: &Object| {
-                needed.contains(&ObjectKey { namespace: namespace.to_owned(), ..object.key() })
-            };
-            found.extend(
-                unplaced
-                    .iter()
-                    .filter(|(_, object)| is_needed(object))
-                    .map(|(position, _)| (*position, namespace.to_owned())),
-            );
+
+            let needed_keys = self.keys_needed_in(namespace);
+            for (position, object) in self.objects.iter().enumerate() {
+                let moved_key = ObjectKey { namespace: namespace.to_owned(), ..object.key() };
+                if object.namespace() == DEFAULT && needed_keys.contains(&moved_key) {
+                    needed.push(ObjectNeededByServer { position, namespace: moved_key.namespace });
+                }
+            }
         }
-        if found.windows(2).all(|pair| pair[0].1 == pair[1].1) { found } else { Vec::new() }
+
+        let is_unanimous = needed.iter().all(|object| object.namespace == needed[0].namespace);
+        if is_unanimous { needed } else { Vec::new() }
     }
 
-    /// What the servers that state this namespace need if the files are applied with it.
-    /// That leaves out what an operator makes, and what belongs to a server without a namespace.
-    fn needed_in(&self, namespace: &str) -> BTreeSet<ObjectKey> {
+    /// Returns the objects that the servers which state this namespace need, if the files are
+    /// applied to it.
+    ///
+    /// Objects that an operator creates are left out, as are those that belong to a server without
+    /// a namespace.
+    fn keys_needed_in(&self, namespace: &str) -> BTreeSet<ObjectKey> {
         let mut moved = self.clone();
         for object in &mut moved.objects {
             object.assume_namespace(namespace, &Place::default());
@@ -169,32 +210,28 @@ impl ManifestSet {
         let index = Index::of(&moved);
         let roles = Roles::of_index(&index);
 
-        let (mut needed, mut taken) =
-            (BTreeSet::new(), Maker::all_of(self).into_keys().collect::<BTreeSet<ObjectKey>>());
+        let mut needed = BTreeSet::new();
+        let mut excluded: BTreeSet<ObjectKey> = Maker::all_of(self).into_keys().collect();
         for server in roles.servers().filter(|server| server.id.workload.namespace == namespace) {
-            let keys =
-                if self.get(&server.id.workload).is_some() { &mut needed } else { &mut taken };
-            keys.extend(needs(server, &index, &roles));
+            let states_namespace = self.get(&server.id.workload).is_some();
+            let keys = server_dependencies(server, &index, &roles);
+            if states_namespace {
+                needed.extend(keys);
+            } else {
+                excluded.extend(keys);
+            }
         }
-        needed.difference(&taken).cloned().collect()
+        needed.difference(&excluded).cloned().collect()
     }
 
-    fn namespace_in_hosts(&self) -> Option<(String, Place)> {
-        let unplaced: Vec<&Object> =
-            self.objects.iter().filter(|object| object.namespace() == DEFAULT).collect();
-        if unplaced.iter().any(|object| !object.lacks_namespace() || object.is_of_compose()) {
+    /// Returns the namespace in the host names by which the servers find each other, if all these
+    /// names agree and nothing speaks against it.
+    fn namespace_from_host_names(&self) -> Option<NamespaceEvidence> {
+        if !self.objects_in_default().all(Object::follows_namespace_flag) {
             return None;
         }
-        // Reading the roles takes longer than this search, and most sets need none.
-        let services = unplaced
-            .iter()
-            .filter(|object| object.kind() == "Service")
-            .map(|service| service.name())
-            .collect();
-        if named_namespaces(unplaced.iter().copied(), &services)
-            .iter()
-            .all(|(namespace, _)| *namespace == DEFAULT)
-        {
+        // Reading the roles takes longer than this search, and most sets do not need them.
+        if !self.has_host_name_outside_default() {
             return None;
         }
 
@@ -202,64 +239,95 @@ impl ManifestSet {
         // look for.
         let index = Index::of(self);
         let roles = Roles { clients: Vec::new(), exporters: Vec::new(), ..Roles::of_index(&index) };
-        let servers = || roles.servers().filter(|server| server.id.workload.namespace == DEFAULT);
-        if servers().map(|server| server.replicas.unwrap_or(2)).fold(0, u64::saturating_add) < 2 {
+        let servers: Vec<&Server> =
+            roles.servers().filter(|server| server.id.workload.namespace == DEFAULT).collect();
+        if !has_several_pods(&servers) {
             return None;
         }
-        let services = servers()
+
+        let services: BTreeSet<&str> = servers
+            .iter()
             .flat_map(|server| &server.services)
             .map(|service| service.key.name.as_str())
             .collect();
-        let parts = index
+        let redis_objects = index
             .relevant(&roles)
             .filter(|object| object.lacks_namespace() && !is_client_job(object, &index));
-        let named = named_namespaces(parts, &services);
+        let mut mentions = namespaces_in_host_names(redis_objects, &services).into_iter();
+        let first = mentions.next()?;
 
-        let (namespace, place) = named.first()?;
-        let is_unanimous = named.iter().all(|(other, _)| other == namespace);
-        // Such a name leads to the object that is there already. This also rules out `default`.
-        let is_taken = unplaced
-            .iter()
-            .any(|object| index.named(object.kind(), namespace, object.name()).is_some());
-        // A client that is applied with the servers expects them in `default`. Their own names may
-        // be left from a tutorial.
-        let is_expected_in_default = named_namespaces(unplaced.iter().copied(), &services)
-            .iter()
-            .any(|(other, _)| *other == DEFAULT);
-        if !is_unanimous
-            || is_taken
-            || is_expected_in_default
-            || self.is_misspelt(namespace, &services)
-        {
+        let is_unanimous = mentions.all(|mention| mention.namespace == first.namespace);
+        if !is_unanimous || self.rules_out_namespace(&first.namespace, &index, &services) {
             return None;
         }
-        Some(((*namespace).to_owned(), place.clone()))
+        Some(first)
     }
 
-    /// Whether no object declares this namespace, and `default`, a declared one or one in a
-    /// client's address is spelt nearly like it.
+    /// Whether an object in `default` addresses a Service of `default` in another namespace.
+    fn has_host_name_outside_default(&self) -> bool {
+        let services: BTreeSet<&str> = self
+            .objects_in_default()
+            .filter(|object| object.kind() == "Service")
+            .map(Object::name)
+            .collect();
+        namespaces_in_host_names(self.objects_in_default(), &services)
+            .iter()
+            .any(|mention| mention.namespace != DEFAULT)
+    }
+
+    /// Whether something speaks against the namespace in the host names of these Services.
+    fn rules_out_namespace(
+        &self,
+        namespace: &str,
+        index: &Index<'_>,
+        services: &BTreeSet<&str>,
+    ) -> bool {
+        // The host name then leads to the object that is already there. This also rules out
+        // `default` itself.
+        let has_name_clash = self.has_name_clash(index, namespace);
+
+        // A client that is applied with the servers expects them in `default`. The servers' own
+        // host names may be left over from a tutorial.
+        let is_expected_in_default = namespaces_in_host_names(self.objects_in_default(), services)
+            .iter()
+            .any(|mention| mention.namespace == DEFAULT);
+
+        has_name_clash || is_expected_in_default || self.is_misspelt(namespace, services)
+    }
+
+    /// Whether the namespace seems to be a typo: no object declares it, and it is spelt nearly like
+    /// `default`, a declared namespace, or one in a client's address.
     fn is_misspelt(&self, namespace: &str, services: &BTreeSet<&str>) -> bool {
-        let mut known: BTreeSet<&str> =
-            self.objects.iter().map(Object::namespace).chain([DEFAULT]).collect();
-        known.extend(self.of_kind("Namespace").map(Object::name));
-        if known.contains(namespace) {
+        let mut declared: BTreeSet<&str> = self.objects.iter().map(Object::namespace).collect();
+        declared.insert(DEFAULT);
+        declared.extend(self.of_kind("Namespace").map(Object::name));
+        if declared.contains(namespace) {
             return namespace == DEFAULT;
         }
-        known.extend(
-            named_namespaces(self.objects.iter(), services).into_iter().map(|(name, _)| name),
-        );
-        known.iter().any(|other| is_nearly(namespace, other))
+
+        let mentions = namespaces_in_host_names(self.objects.iter(), services);
+        declared.iter().any(|other| is_nearly(namespace, other))
+            || mentions.iter().any(|mention| is_nearly(namespace, &mention.namespace))
     }
 }
 
-/// What its pod refers to, its governing Service, and the Services of servers that it looks up.
-fn needs(server: &Server, index: &Index<'_>, roles: &Roles) -> Vec<ObjectKey> {
+/// Whether the servers have at least two pods together. An unknown replica count is taken as two.
+fn has_several_pods(servers: &[&Server]) -> bool {
+    let replicas = servers.iter().map(|server| server.replicas.unwrap_or(2));
+    replicas.fold(0, u64::saturating_add) >= 2
+}
+
+/// Returns the objects that a server needs: those that its pod refers to, its governing Service,
+/// and the Services of the servers that it connects to.
+fn server_dependencies(server: &Server, index: &Index<'_>, roles: &Roles) -> Vec<ObjectKey> {
     let Some(workload) = index.get(&server.id.workload).and_then(Workload::of) else {
         return Vec::new();
     };
+
     let references =
         Reference::all_of(index, &workload).into_iter().chain(Reference::claims(&workload));
     let mut keys: Vec<ObjectKey> = references.map(|reference| reference.to).collect();
+
     if let Some(name) = workload.object.str_at("/spec/serviceName") {
         keys.push(ObjectKey {
             kind: "Service".into(),
@@ -271,9 +339,7 @@ fn needs(server: &Server, index: &Index<'_>, roles: &Roles) -> Vec<ObjectKey> {
     let calls: Vec<Call> =
         workload.containers().flat_map(|container| Call::all_of(index, &container)).collect();
     for service in roles.servers().flat_map(|other| &other.services) {
-        let is_master = server
-            .configured_masters()
-            .any(|host| host.split('.').take(2).any(|label| label == service.key.name));
+        let is_master = server.configured_masters().any(|host| is_host_of(host, &service.key.name));
         if is_master || calls.iter().any(|call| call.names(service)) {
             keys.push(service.key.clone());
         }
@@ -281,94 +347,105 @@ fn needs(server: &Server, index: &Index<'_>, roles: &Roles) -> Vec<ObjectKey> {
     keys
 }
 
-fn is_client_job(object: &Object, index: &Index<'_>) -> bool {
-    let Some(job) = Workload::of(object).filter(|workload| !workload.lasts()) else { return false };
-    !index.commands(&job).iter().any(super::roles::Command::creates_cluster)
+/// Whether a host name begins with `SERVICE` or `POD.SERVICE`.
+fn is_host_of(host: &str, service: &str) -> bool {
+    host.split('.').take(2).any(|label| label == service)
 }
 
-/// The namespace in each host name of one of these Services, with its field.
-fn named_namespaces<'s>(
+/// Whether the object is a workload that runs to completion and creates no Redis Cluster.
+fn is_client_job(object: &Object, index: &Index<'_>) -> bool {
+    let Some(workload) = Workload::of(object) else { return false };
+    !workload.lasts() && !index.commands(&workload).iter().any(Command::creates_cluster)
+}
+
+/// Searches workloads, ConfigMaps and Secrets for host names of these Services. Returns the
+/// namespace in each host name, with the place of its field.
+fn namespaces_in_host_names<'s>(
     objects: impl Iterator<Item = &'s Object>,
     services: &BTreeSet<&str>,
-) -> Vec<(&'s str, Place)> {
-    let mut named = Vec::new();
-    for object in objects.filter(|object| {
-        ["ConfigMap", "Secret"].contains(&object.kind()) || Workload::of(object).is_some()
-    }) {
-        named.extend(
-            search(&object.json, services)
-                .into_iter()
-                .map(|(namespace, at)| (namespace, object.place_of(&at))),
-        );
+) -> Vec<NamespaceEvidence> {
+    let mut mentions = Vec::new();
+    for object in objects {
+        let holds_data = matches!(object.kind(), "ConfigMap" | "Secret");
+        if !holds_data && Workload::of(object).is_none() {
+            continue;
+        }
+
+        for (namespace, at) in namespaces_in_value(&object.json, services) {
+            let place = object.place_of(&at);
+            mentions.push(NamespaceEvidence { namespace: namespace.to_owned(), place });
+        }
     }
-    named
+    mentions
 }
 
-/// The same below a value, each with its pointer.
-fn search<'v>(value: &'v Value, services: &BTreeSet<&str>) -> Vec<(&'v str, String)> {
-    let mut found = Vec::new();
+/// Searches a value, except its `metadata`, for host names of these Services. Returns the namespace
+/// in each host name, with the JSON pointer to its string.
+fn namespaces_in_value<'v>(value: &'v Value, services: &BTreeSet<&str>) -> Vec<(&'v str, String)> {
+    let mut mentions = Vec::new();
     match value {
         Value::String(text) if text.contains('.') => {
-            let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
-            let hosts = lines.flat_map(|line| {
-                line.split(|letter: char| {
-                    !letter.is_ascii_alphanumeric() && !".-_$".contains(letter)
-                })
-            });
-            found.extend(
-                hosts
-                    .filter_map(|host| namespace_of(host, services))
-                    .map(|namespace| (namespace, String::new())),
-            );
+            for word in possible_host_names(text) {
+                if let Some(namespace) = namespace_in_host_name(word, services) {
+                    mentions.push((namespace, String::new()));
+                }
+            }
         }
         Value::Array(items) => {
             for (index, item) in items.iter().enumerate() {
-                found.extend(
-                    search(item, services)
-                        .into_iter()
-                        .map(|(namespace, at)| (namespace, format!("/{index}{at}"))),
-                );
+                for (namespace, at) in namespaces_in_value(item, services) {
+                    mentions.push((namespace, format!("/{index}{at}")));
+                }
             }
         }
         Value::Object(fields) => {
             for (name, field) in fields.iter().filter(|(name, _)| *name != "metadata") {
-                found.extend(
-                    search(field, services)
-                        .into_iter()
-                        .map(|(namespace, at)| (namespace, pointer::join("", name) + &at)),
-                );
+                for (namespace, at) in namespaces_in_value(field, services) {
+                    mentions.push((namespace, pointer::join("", name) + &at));
+                }
             }
         }
         _ => {}
     }
-    found
+    mentions
 }
 
-/// The namespace in `SERVICE.NAMESPACE.svc` or `POD.SERVICE.NAMESPACE`. Two labels alone may be a
-/// file, such as `redis.conf`.
-fn namespace_of<'h>(host: &'h str, services: &BTreeSet<&str>) -> Option<&'h str> {
-    let is_pod = |label: &str| {
-        label.rsplit_once('-').is_some_and(|(_, ordinal)| ordinal.parse::<u32>().is_ok())
-    };
+/// Splits a text into words that may be host names. Comment lines are skipped.
+fn possible_host_names(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    lines.flat_map(|line| line.split(ends_host_name))
+}
+
+fn ends_host_name(letter: char) -> bool {
+    !letter.is_ascii_alphanumeric() && !".-_$".contains(letter)
+}
+
+/// Returns the namespace in `SERVICE.NAMESPACE.svc` or `POD.SERVICE.NAMESPACE`, if the Service is
+/// one of `services`. Two labels alone do not count: they may be a file, such as `redis.conf`.
+fn namespace_in_host_name<'h>(host: &'h str, services: &BTreeSet<&str>) -> Option<&'h str> {
     let labels: Vec<&str> = host.split('.').collect();
     let (service, namespace) = match labels[..] {
         [service, namespace, "svc", ..] | [_, service, namespace, "svc", ..] => {
             (service, namespace)
         }
-        [pod, service, namespace]
-            if is_pod(pod) && !["conf", "local", "log"].contains(&namespace) =>
-        {
-            (service, namespace)
-        }
+        [_, _, "conf" | "local" | "log"] => return None,
+        [pod, service, namespace] if ends_with_ordinal(pod) => (service, namespace),
         _ => return None,
     };
+    (is_namespace_name(namespace) && services.contains(service)).then_some(namespace)
+}
 
+/// Whether the name is like that of a StatefulSet's pod, such as `redis-0`.
+fn ends_with_ordinal(name: &str) -> bool {
+    name.rsplit_once('-').is_some_and(|(_, ordinal)| ordinal.parse::<u32>().is_ok())
+}
+
+fn is_namespace_name(name: &str) -> bool {
     let has_valid_letters =
-        namespace.chars().all(|letter| matches!(letter, 'a'..='z' | '0'..='9' | '-'));
-    let is_name = has_valid_letters
-        && (1..64).contains(&namespace.len())
-        && namespace.trim_matches('-') == namespace;
-    (is_name && services.contains(service)).then_some(namespace)
+        name.chars().all(|letter| matches!(letter, 'a'..='z' | '0'..='9' | '-'));
+    let has_valid_length = (1..=MAX_NAMESPACE_LENGTH).contains(&name.len());
+    let has_outer_hyphen = name.starts_with('-') || name.ends_with('-');
+    has_valid_letters && has_valid_length && !has_outer_hyphen
 }
 
 #[cfg(test)]
@@ -539,7 +616,7 @@ spec:
         #[test]
         fn a_host_is_found_in_any_line(before in "[a-zé$. ]{0,9}[ =@,\"]", namespace in "n[a-z0-9]{0,8}", after in "[:, ][a-zé. ]{0,9}") {
             let line = Value::from(format!("{before}cache-0.cache.{namespace}.svc{after}"));
-            prop_assert_eq!(search(&line, &["cache"].into()), [(namespace.as_str(), String::new())]);
+            prop_assert_eq!(namespaces_in_value(&line, &["cache"].into()), [(namespace.as_str(), String::new())]);
         }
     }
 }

@@ -1,10 +1,10 @@
-//! Tells the workloads that make up a Redis from those that run beside it.
+//! Separates the workloads that make up a Redis from the other workloads in the same manifests.
 
 use super::roles::clients::may_name_outside_host;
 use crate::{
     base::products,
     manifest::{
-        Container, Index, ManifestSet, Object, Roles, Workload,
+        Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload,
         compose::Restart,
         is_built_in,
         roles::{Redis, Script},
@@ -12,59 +12,69 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
+/// The `redis-cli` commands that join nodes into a Redis Cluster.
+const CLUSTER_JOIN_COMMANDS: [&str; 3] = ["cluster create", "cluster add-node", "cluster meet"];
+
 impl ManifestSet {
-    /// The objects that start pods, other than Redis, its Sentinels, its proxies and its exporters.
+    /// Returns the objects that start pods, other than Redis and its Sentinels, proxies and
+    /// exporters.
     pub(crate) fn beside_redis(&self, roles: &Roles) -> Vec<&Object> {
-        let proxies = roles.proxies(&Index::of(self));
-        let parts =
-            roles.servers().map(|server| &server.id).chain(proxies.iter().map(|proxy| &proxy.id));
-        let mut parts: BTreeSet<_> = parts.map(|id| id.workload.clone()).collect();
+        let mut redis_workloads: BTreeSet<ObjectKey> =
+            roles.servers().map(|server| server.id.workload.clone()).collect();
+        for proxy in roles.proxies(&Index::of(self)) {
+            redis_workloads.insert(proxy.id.workload.clone());
+        }
         for workload in self.workloads() {
-            if workload
-                .containers()
-                .all(|container| container.init || is_exporter(&container, roles))
-            {
-                parts.insert(workload.object.key());
+            if runs_only_exporters(&workload, roles) {
+                redis_workloads.insert(workload.object.key());
             }
         }
+
         self.objects
             .iter()
-            .filter(|object| object.starts_pods() && !parts.contains(&object.key()))
+            .filter(|object| object.starts_pods() && !redis_workloads.contains(&object.key()))
             .collect()
     }
 
-    /// Those of them that run once with the tools of Redis, and name this Redis or may form its
-    /// Cluster. They name no outside host.
+    /// Returns those of [`Self::beside_redis`] that only set Redis up.
     pub(crate) fn setting_redis_up(&self, roles: &Roles) -> Vec<&Object> {
-        let is_cluster = roles.redis.iter().any(Redis::is_cluster);
         let index = Index::of(self);
-        let mut jobs = Vec::new();
-        for workload in self.beside_redis(roles).into_iter().filter_map(Workload::of) {
-            let object = workload.object;
-            let runs_once = object.kind() == "Job" || object.restart() != Restart::Always;
-            let has_tools = workload
-                .containers()
-                .all(|container| container.init || container.image().family().is_some());
-            let forms_cluster = is_cluster
-                && workload.containers().any(|container| joins_nodes(&index, &container));
-            let is_for_it = forms_cluster
-                || roles.clients.iter().any(|client| client.id.workload == object.key());
-            let sets_it_up = runs_once && has_tools && is_for_it;
-            if sets_it_up
-                && !workload.containers().any(|container| may_name_outside_host(&index, &container))
-            {
-                jobs.push(object);
-            }
-        }
-        jobs
+        self.beside_redis(roles)
+            .into_iter()
+            .filter_map(Workload::of)
+            .filter(|workload| is_setup_job(workload, &index, roles))
+            .map(|workload| workload.object)
+            .collect()
     }
 }
 
-fn joins_nodes(set: &Index<'_>, container: &Container<'_>) -> bool {
-    let phrases = ["cluster create", "cluster add-node", "cluster meet"];
-    Script::all_commands(set, container)
-        .iter()
-        .any(|command| phrases.iter().any(|phrase| command.is_given(phrase)))
+/// Whether the workload runs once with the tools of Redis, and either connects to this Redis or may
+/// form its Cluster. It must not name a host outside the manifests.
+fn is_setup_job(workload: &Workload<'_>, index: &Index<'_>, roles: &Roles) -> bool {
+    let object = workload.object;
+    let runs_once = object.kind() == "Job" || object.restart() != Restart::Always;
+    let has_redis_tools = workload
+        .containers()
+        .all(|container| container.init || container.image().family().is_some());
+
+    let forms_cluster = roles.redis.iter().any(Redis::is_cluster)
+        && workload.containers().any(|container| joins_cluster_nodes(index, &container));
+    let is_for_this_redis =
+        forms_cluster || roles.clients.iter().any(|client| client.id.workload == object.key());
+
+    let sets_redis_up = runs_once && has_redis_tools && is_for_this_redis;
+    sets_redis_up
+        && !workload.containers().any(|container| may_name_outside_host(index, &container))
+}
+
+fn joins_cluster_nodes(index: &Index<'_>, container: &Container<'_>) -> bool {
+    let commands = Script::all_commands(index, container);
+    commands.iter().any(|command| CLUSTER_JOIN_COMMANDS.iter().any(|join| command.is_given(join)))
+}
+
+/// Whether all containers of the workload, apart from init containers, are exporters.
+fn runs_only_exporters(workload: &Workload<'_>, roles: &Roles) -> bool {
+    workload.containers().all(|container| container.init || is_exporter(&container, roles))
 }
 
 fn is_exporter(container: &Container<'_>, roles: &Roles) -> bool {
@@ -75,13 +85,15 @@ fn is_exporter(container: &Container<'_>, roles: &Roles) -> bool {
 }
 
 impl Object {
-    /// Whether it is a workload, or a custom resource with an image or a chart, of which a
-    /// controller may make pods.
+    /// Whether the object is a workload, or a custom resource with an image or a chart, from which
+    /// a controller may create pods.
     pub(crate) fn starts_pods(&self) -> bool {
         if is_built_in(self.api_version()) || products::mentions_any_server(self.kind()) {
             return Workload::of(self).is_some();
         }
+
+        // This finds a key such as `image` or `chartRef` at any depth.
         let spec = self.json["spec"].to_string();
-        ["\"image", "\"chart"].iter().any(|field| spec.contains(field))
+        ["\"image", "\"chart"].iter().any(|key_start| spec.contains(key_start))
     }
 }

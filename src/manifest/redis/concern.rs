@@ -1,5 +1,7 @@
-//! Picks out what any file says about a Redis server, so that a change to it is not passed over. It
-//! renders nothing.
+//! Extracts the parts of any file that configure a Redis server, without rendering anything.
+//!
+//! Comparing these parts shows whether a change affects Redis, even in a file that cannot be
+//! tested. The file also has the quick checks by which other modules recognise files about Redis.
 
 use super::untested::is_of_an_operator;
 use crate::{
@@ -17,22 +19,34 @@ use crate::{
         },
     },
 };
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
-/// Hidden folders and files that deploy nothing.
-const OF_TOOLS: [&str; 6] =
+/// Hidden folders and files that belong to development tools and deploy nothing.
+const TOOL_FILES: [&str; 6] =
     [".git", ".github", ".gitlab", ".gitlab-ci.yml", ".circleci", ".redis-conformance"];
-/// Kinds that install a chart or other manifests.
-const RELEASES: [&str; 5] =
+
+/// The kinds that install a chart or other manifests.
+const RELEASE_KINDS: [&str; 5] =
     ["HelmRelease", "HelmChart", "Application", "ApplicationSet", "Kustomization"];
-/// Keys by which an application only finds its Redis.
-const OF_CLIENTS: [&str; 12] = [
+
+/// The API groups of those kinds. Each ends in `/v`, because without a version they are also the
+/// prefixes of annotations.
+const RELEASE_API_GROUPS: [&str; 4] = [
+    "helm.toolkit.fluxcd.io/v",
+    "kustomize.toolkit.fluxcd.io/v",
+    "argoproj.io/v",
+    "helm.cattle.io/v",
+];
+
+/// The keys that only say how an application connects to its Redis.
+const CONNECTION_KEYS: [&str; 12] = [
     "host", "hostname", "port", "url", "uri", "address", "db", "database", "user", "username",
     "password", "tls",
 ];
-/// Settings by which a config file of Redis is recognised.
-const SETTINGS: [&str; 8] = [
+
+/// The settings by which a Redis config file is recognised.
+const REDIS_SETTINGS: [&str; 8] = [
     "appendonly",
     "appendfsync",
     "dbfilename",
@@ -42,38 +56,35 @@ const SETTINGS: [&str; 8] = [
     "requirepass",
     "sentinel",
 ];
-/// Extensions of files from which other tools make manifests.
-const TEMPLATES: [&str; 9] =
+
+/// The extensions of files from which other tools generate manifests.
+const TEMPLATE_EXTENSIONS: [&str; 9] =
     ["tf", "tfvars", "jsonnet", "libsonnet", "cue", "j2", "tpl", "tmpl", "gotmpl"];
 
-/// Whether a text may hold a declaration. It is quicker than parsing.
+/// Whether a text may declare a Flux, Argo CD or k3s release. This is quicker than parsing it.
 pub(in crate::manifest) fn may_declare(text: &str) -> bool {
-    // Without a version, these are the prefixes of annotations.
-    [
-        "helm.toolkit.fluxcd.io/v",
-        "kustomize.toolkit.fluxcd.io/v",
-        "argoproj.io/v",
-        "helm.cattle.io/v",
-    ]
-    .iter()
-    .any(|group| text.contains(group))
+    RELEASE_API_GROUPS.iter().any(|group| text.contains(group))
 }
 
-/// Whether any value will do for a variable or option, as long as all its readers get the same.
+/// Whether a variable or option is a credential. Any value will do for one, as long as all its
+/// readers get the same.
 pub(in crate::manifest) fn is_password(name: &str) -> bool {
     holds(name, CREDENTIALS)
 }
 
+/// Whether a file or folder belongs to a development tool, such as `.git`.
 pub(in crate::manifest) fn is_of_tools(name: &str) -> bool {
-    OF_TOOLS.contains(&name)
+    TOOL_FILES.contains(&name)
 }
 
+/// Whether a text looks like a Compose file.
 pub(in crate::manifest) fn is_compose(text: &str) -> bool {
     text.contains("services:")
         && text.lines().any(|line| line.trim_start_matches('\u{feff}').starts_with("services:"))
         && ["image:", "build:", "extends:", "command:"].iter().any(|key| text.contains(key))
 }
 
+/// Whether a Compose service looks like a Redis server, by its name, image, command or ports.
 pub(in crate::manifest) fn is_redis_service(name: &str, service: &Value) -> bool {
     mentions_redis(name)
         || mentions_redis(&service["image"].to_string())
@@ -81,116 +92,74 @@ pub(in crate::manifest) fn is_redis_service(name: &str, service: &Value) -> bool
         || service["ports"].to_string().contains("6379")
 }
 
-fn has_settings(text: &str) -> bool {
+fn has_redis_settings(text: &str) -> bool {
     text.lines()
         .filter_map(|line| line.trim().split_once(' '))
-        .any(|(name, _)| SETTINGS.contains(&name))
+        .any(|(name, _)| REDIS_SETTINGS.contains(&name))
 }
 
-/// Whether a text that cannot be parsed looks like a manifest of a Redis. One that only names its
-/// address does not.
+/// Whether a text that cannot be parsed looks like the manifest of a Redis. A manifest that only
+/// has the address of a Redis does not count.
 pub(in crate::manifest) fn is_about_redis(path: &Path, text: &str) -> bool {
-    let is_manifest = ["kind", "apiVersion"]
-        .iter()
-        .any(|key| text.contains(&format!("{key}:")) || text.contains(&format!("\"{key}\"")));
-    let names_one = |line: &str| {
-        let line = line.trim_start_matches([' ', '\t', '\u{a0}', '-', '"']);
-        let is_key = ["image", "name", "app", "kind", "metadata", "{", "spec"]
-            .iter()
-            .any(|key| line.starts_with(key));
-        is_key && mentions_redis(line) && !line.contains("REDIS_")
-            || mentions_redis_with(line, "-server") && !line.starts_with('#')
-    };
-    let is_named = mentions_redis(&path.file_name().unwrap_or_default().to_string_lossy());
-    let has_api = text.contains("apiVersion") || text.contains("metadata");
-    is_manifest && has_api && (is_named || has_settings(text) || text.lines().any(names_one))
+    let has_type = has_key(text, "kind") || has_key(text, "apiVersion");
+    let has_api_fields = text.contains("apiVersion") || text.contains("metadata");
+    if !has_type || !has_api_fields {
+        return false;
+    }
+
+    let file_name = path.file_name().unwrap_or_default().to_string_lossy();
+    mentions_redis(&file_name) || has_redis_settings(text) || text.lines().any(names_redis_server)
 }
 
-/// What a file says about Redis.
+/// Whether the text has this key, in YAML's or JSON's notation.
+fn has_key(text: &str, key: &str) -> bool {
+    text.contains(&format!("{key}:")) || text.contains(&format!("\"{key}\""))
+}
+
+/// Whether a line of a manifest has Redis as an image, name or label, or starts a server.
+fn names_redis_server(line: &str) -> bool {
+    let line = line.trim_start_matches([' ', '\t', '\u{a0}', '-', '"']);
+    let is_identifying_field = ["image", "name", "app", "kind", "metadata", "{", "spec"]
+        .iter()
+        .any(|key| line.starts_with(key));
+    let is_variable = line.contains("REDIS_");
+    if is_identifying_field && mentions_redis(line) && !is_variable {
+        return true;
+    }
+
+    mentions_redis_with(line, "-server") && !line.starts_with('#')
+}
+
+/// The parts of a file that configure a Redis server. They are only meant to be compared.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Concern {
     pub(crate) parts: BTreeSet<String>,
 }
 
 impl Concern {
-    /// Reads the file at `name` below `top`.
-    pub(crate) fn of(top: &Path, name: &Path) -> Self {
-        let is_ignored = name.iter().any(|part| is_of_tools(&part.to_string_lossy()));
-        files::read_text(&top.join(name), Root::CURRENT)
-            .ok()
-            .filter(|_| !is_ignored)
-            .map(|text| Self::of_text(name, &text))
-            .unwrap_or_default()
+    /// Reads the file at `path` below the folder `top`. The result is empty if the file cannot be
+    /// read or belongs to a development tool.
+    pub(crate) fn of(top: &Path, path: &Path) -> Self {
+        let is_ignored = path.iter().any(|part| is_of_tools(&part.to_string_lossy()));
+        match files::read_text(&top.join(path), Root::CURRENT) {
+            Ok(text) if !is_ignored => Self::from_text(path, &text),
+            _ => Self::default(),
+        }
     }
 
-    fn of_text(name: &Path, text: &str) -> Self {
-        let (is_named, mut concern) = (mentions_redis(&name.to_string_lossy()), Self::default());
-        let file = name.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-        let extension = file.rsplit_once('.').map_or("", |(_, extension)| extension);
-        let lines = || {
-            text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
-        };
-        let has_image = || {
-            lines().any(|line| {
-                mentions_redis(line)
-                    && ["image", "FROM ", "repository", "chart"]
-                        .iter()
-                        .any(|key| line.contains(key))
-            })
-        };
-        let documents =
-            files::is_manifest_name(name).then(|| yaml::read(text, &Arc::default()).ok()).flatten();
-        let Some((documents, _)) = documents else {
-            let is_template = files::is_manifest_name(name)
-                || TEMPLATES.contains(&extension)
-                || file.contains("dockerfile");
-            if is_template && (has_image() || is_named && text.contains("kind:"))
-                || extension == "conf" && has_settings(text)
-            {
-                concern.parts.insert(lines().collect::<Vec<_>>().join("\n"));
+    fn from_text(path: &Path, text: &str) -> Self {
+        let mut parts = BTreeSet::new();
+        if files::is_manifest_name(path)
+            && let Ok((documents, _)) = yaml::read(text, &Arc::default())
+        {
+            for document in &documents {
+                parts.extend(document_parts(document, path, text));
             }
-            return concern;
-        };
-        for document in documents {
-            let (kind, json) = (document.kind(), &document.json);
-            if is_compose(text) {
-                let services = map(json, "/services")
-                    .iter()
-                    .filter(|(name, service)| is_redis_service(name, service));
-                concern.parts.extend(services.map(|(name, service)| {
-                    let volumes = map(json, "/volumes")
-                        .iter()
-                        .filter(|(volume, _)| service["volumes"].to_string().contains(*volume));
-                    format!("{} {name}: {service} {:?}", json["name"], volumes.collect::<Vec<_>>())
-                }));
-            } else if kind.is_empty() || document.at("/metadata").is_none() {
-                let is_values = file.contains("values")
-                    || ["helmfile", "chart.", "kustomization"]
-                        .iter()
-                        .any(|word| file.starts_with(word));
-                let is_of_redis = is_named && file.contains("values")
-                    || mentions_redis(&json["image"].to_string());
-                concern.parts.extend(if is_values && is_of_redis {
-                    vec![json.to_string()]
-                } else if is_values {
-                    below_redis(json)
-                } else {
-                    Vec::new()
-                });
-            } else if is_built_in(document.api_version()) {
-                concern.parts.extend(is_of_redis(&document).then(|| json.to_string()));
-            } else {
-                let parts = if is_of_an_operator(&document) {
-                    vec![json["spec"].to_string()]
-                } else if RELEASES.contains(&kind) {
-                    release(&document)
-                } else {
-                    Vec::new()
-                };
-                concern.parts.extend(parts.iter().map(|part| format!("{} {part}", document.key())));
-            }
+        } else if is_unparsed_redis_file(path, text) {
+            let lines: Vec<&str> = significant_lines(text).collect();
+            parts.insert(lines.join("\n"));
         }
-        concern
+        Self { parts }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -198,89 +167,214 @@ impl Concern {
     }
 }
 
-/// Whether a file, or one below a folder, says something about a Redis server.
+/// Whether a file, or any file below a folder, configures a Redis server. A chart archive is
+/// assumed to do so.
 pub(crate) fn has_redis_below(path: &Path, root: &Root) -> bool {
-    let files = files::walk(&Path::new(".").join(path), root)
-        .map_or_else(|_| vec![path.to_owned()], |tree| tree.files);
-    let (top, is_archive) = (
-        files::normal(path).with_file_name(""),
-        path.extension().is_some_and(|extension| extension == "tgz"),
-    );
-    let folder = Path::new(".").join(&top).under(root);
-    is_archive
-        || files.iter().any(|file| {
-            !Concern::of(&folder, files::normal(file).strip_prefix(&top).unwrap_or(file)).is_empty()
-        })
+    let candidates = match files::walk(&Path::new(".").join(path), root) {
+        Ok(tree) => tree.files,
+        Err(_) => vec![path.to_owned()],
+    };
+    if path.extension().is_some_and(|extension| extension == "tgz") {
+        return true;
+    }
+
+    let parent = files::normal(path).with_file_name("");
+    let top = Path::new(".").join(&parent).under(root);
+    for file in &candidates {
+        let normalized = files::normal(file);
+        let relative = normalized.strip_prefix(&parent).unwrap_or(file);
+        if !Concern::of(&top, relative).is_empty() {
+            return true;
+        }
+    }
+    false
 }
 
-fn is_of_redis(object: &Object) -> bool {
-    let mut texts = Vec::new();
-    every_text(&object.json["data"], &mut texts);
+fn lowercase_file_name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().to_lowercase()
+}
+
+/// Returns the trimmed lines that are neither empty nor comments.
+fn significant_lines(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// Whether a file that is not read as YAML is a Redis config file, or a template or Dockerfile for
+/// a Redis.
+fn is_unparsed_redis_file(path: &Path, text: &str) -> bool {
+    let file_name = lowercase_file_name(path);
+    let extension = file_name.rsplit_once('.').map_or("", |(_, extension)| extension);
+    if extension == "conf" && has_redis_settings(text) {
+        return true;
+    }
+
+    let is_template = files::is_manifest_name(path)
+        || TEMPLATE_EXTENSIONS.contains(&extension)
+        || file_name.contains("dockerfile");
+    if !is_template {
+        return false;
+    }
+
+    let is_redis_manifest = mentions_redis(&path.to_string_lossy()) && text.contains("kind:");
+    is_redis_manifest || significant_lines(text).any(names_redis_image_or_chart)
+}
+
+fn names_redis_image_or_chart(line: &str) -> bool {
+    mentions_redis(line)
+        && ["image", "FROM ", "repository", "chart"].iter().any(|key| line.contains(key))
+}
+
+/// Returns the parts of one YAML document that configure a Redis. `path` and `text` are those of
+/// its file.
+fn document_parts(document: &Object, path: &Path, text: &str) -> Vec<String> {
+    let is_kubernetes_object = !document.kind().is_empty() && document.at("/metadata").is_some();
+    if is_compose(text) {
+        compose_parts(&document.json)
+    } else if !is_kubernetes_object {
+        values_parts(&document.json, path)
+    } else if !is_built_in(document.api_version()) {
+        custom_resource_parts(document)
+    } else if belongs_to_redis(document) {
+        vec![document.json.to_string()]
+    } else {
+        Vec::new()
+    }
+}
+
+/// Returns each Redis service of a Compose file, with the project's name and the service's volumes.
+fn compose_parts(project: &Value) -> Vec<String> {
+    let mut parts = Vec::new();
+    for (name, service) in map(project, "/services") {
+        if !is_redis_service(name, service) {
+            continue;
+        }
+
+        let mounts = service["volumes"].to_string();
+        let volumes: Vec<_> = map(project, "/volumes")
+            .iter()
+            .filter(|(volume, _)| mounts.contains(*volume))
+            .collect();
+        parts.push(format!("{} {name}: {service} {volumes:?}", project["name"]));
+    }
+    parts
+}
+
+/// Returns the Redis parts of Helm values, a helmfile, a `Chart.yaml` or a kustomization. Other
+/// files have none.
+fn values_parts(values: &Value, path: &Path) -> Vec<String> {
+    let file_name = lowercase_file_name(path);
+    let is_values_file = file_name.contains("values");
+    let is_tool_config =
+        ["helmfile", "chart.", "kustomization"].iter().any(|prefix| file_name.starts_with(prefix));
+    if !is_values_file && !is_tool_config {
+        return Vec::new();
+    }
+
+    let is_named_for_redis = is_values_file && mentions_redis(&path.to_string_lossy());
+    if is_named_for_redis || mentions_redis(&values["image"].to_string()) {
+        vec![values.to_string()]
+    } else {
+        below_redis(values)
+    }
+}
+
+/// Returns the Redis parts of an operator's resource or of a release, each with the object's key.
+fn custom_resource_parts(resource: &Object) -> Vec<String> {
+    let parts = if is_of_an_operator(resource) {
+        vec![resource.json["spec"].to_string()]
+    } else if RELEASE_KINDS.contains(&resource.kind()) {
+        release_parts(resource)
+    } else {
+        Vec::new()
+    };
+    parts.iter().map(|part| format!("{} {part}", resource.key())).collect()
+}
+
+/// Whether an object of a built-in kind seems to be a part of a Redis.
+fn belongs_to_redis(object: &Object) -> bool {
     match object.kind() {
-        "ConfigMap" => texts.into_iter().any(has_settings),
+        "ConfigMap" => {
+            let mut texts = Vec::new();
+            every_text(&object.json["data"], &mut texts);
+            texts.into_iter().any(has_redis_settings)
+        }
         "PersistentVolumeClaim" | "PodDisruptionBudget" | "NetworkPolicy" => {
             mentions_redis(object.name())
         }
         "Service" => mentions_redis(&object.json["spec"]["selector"].to_string()),
-        _ => Workload::of(object).is_some_and(|workload| {
-            // A patch has no image.
-            let is_patch = mentions_redis(object.name())
-                && workload.containers().all(|container| container.json["image"].is_null());
-            is_patch
-                || Roles::of(&ManifestSet { objects: vec![object.clone()], remarks: Vec::new() })
-                    .servers()
-                    .next()
-                    .is_some()
-        }),
+        _ => is_redis_workload(object),
     }
 }
 
-/// All of a release of Redis, or else the values of a Redis within it. A release of a folder is
-/// tested as that folder.
-fn release(object: &Object) -> Vec<String> {
-    let spec = &object.json["spec"];
-    let is_folder = spec["path"].is_string() && spec["patches"].is_null()
-        || spec["source"]["path"].is_string() && spec["source"]["helm"].is_null();
-    let is_redis = mentions_redis(object.name())
-        || mentions_redis(&format!("{}{}", spec["chart"], spec["source"]["chart"]));
+/// Whether the object runs a Redis server, or is a patch for a workload that is named for Redis.
+fn is_redis_workload(object: &Object) -> bool {
+    let Some(workload) = Workload::of(object) else { return false };
+
+    // A patch has no image.
+    let is_patch = workload.containers().all(|container| container.json["image"].is_null());
+    if is_patch && mentions_redis(object.name()) {
+        return true;
+    }
+
+    let set = ManifestSet { objects: vec![object.clone()], remarks: Vec::new() };
+    Roles::of(&set).servers().next().is_some()
+}
+
+/// Returns the whole spec of a Redis release, or else the Redis values inside the release.
+fn release_parts(release: &Object) -> Vec<String> {
+    let spec = &release.json["spec"];
+
+    // A release that only points to a folder is tested as that folder.
+    let is_flux_folder = spec["path"].is_string() && spec["patches"].is_null();
+    let is_argo_folder = spec["source"]["path"].is_string() && spec["source"]["helm"].is_null();
+    let is_folder = is_flux_folder || is_argo_folder;
+
+    let charts = format!("{}{}", spec["chart"], spec["source"]["chart"]);
+    let is_redis = mentions_redis(release.name()) || mentions_redis(&charts);
     if is_redis && !is_folder { vec![spec.to_string()] } else { below_redis(spec) }
 }
 
-/// The values below keys such as `redis:`, and the entries that name a Redis chart.
+/// Returns the values below keys such as `redis:`, and the entries that name a Redis chart.
 pub(in crate::manifest) fn below_redis(value: &Value) -> Vec<String> {
     match value {
-        Value::Object(fields)
-            if ["chart", "name"].iter().any(|key| {
-                fields.get(*key).and_then(Value::as_str).is_some_and(is_chart_or_value)
-            }) =>
-        {
-            vec![value.to_string()]
-        }
+        Value::Object(fields) if is_redis_entry(fields) => vec![value.to_string()],
         Value::Object(fields) => {
-            let of_field = |(key, value): (&String, &Value)| match value {
-                Value::Object(below)
-                    if mentions_redis(key) && !key.to_lowercase().starts_with("external") =>
-                {
-                    below
-                        .iter()
-                        .filter(|(key, _)| !OF_CLIENTS.contains(&key.as_str()))
-                        .map(|(name, value)| format!("{key}.{name}: {value}"))
-                        .collect()
-                }
-                Value::String(text) if key == "values" => {
-                    yaml::embedded(text).as_ref().map(below_redis).unwrap_or_default()
-                }
-                value => below_redis(value),
-            };
-            fields.iter().flat_map(of_field).collect()
+            fields.iter().flat_map(|(key, value)| redis_values_in_field(key, value)).collect()
         }
         Value::Array(items) => items.iter().flat_map(below_redis).collect(),
         _ => Vec::new(),
     }
 }
 
-/// `bitnami/redis` or `redis.persistence.enabled`, but not a variable such as `REDIS_URL`.
-fn is_chart_or_value(name: &str) -> bool {
+fn redis_values_in_field(key: &str, value: &Value) -> Vec<String> {
+    match value {
+        Value::Object(settings) if is_bundled_redis_key(key) => settings
+            .iter()
+            .filter(|(name, _)| !CONNECTION_KEYS.contains(&name.as_str()))
+            .map(|(name, value)| format!("{key}.{name}: {value}"))
+            .collect(),
+        // A release may hold its values as a string of YAML.
+        Value::String(text) if key == "values" => {
+            yaml::embedded(text).as_ref().map(below_redis).unwrap_or_default()
+        }
+        _ => below_redis(value),
+    }
+}
+
+/// Whether a key is like `redis`, and not like `externalRedis`.
+fn is_bundled_redis_key(key: &str) -> bool {
+    mentions_redis(key) && !key.to_lowercase().starts_with("external")
+}
+
+/// Whether the `chart` or `name` of a map names a Redis chart or one of its values.
+fn is_redis_entry(fields: &Map<String, Value>) -> bool {
+    let mut names = ["chart", "name"].into_iter().filter_map(|key| fields.get(key)?.as_str());
+    names.any(is_redis_chart_or_value)
+}
+
+/// Whether the name is like `bitnami/redis` or `redis.persistence.enabled`, and is not a variable
+/// such as `REDIS_URL`.
+fn is_redis_chart_or_value(name: &str) -> bool {
     mentions_redis(name) && !name.contains(|letter: char| letter.is_uppercase() || letter == '_')
 }
 
@@ -322,7 +416,7 @@ mod tests {
         false
     )]
     fn a_change_may_concern_redis(#[case] name: &str, #[case] text: &str, #[case] concerns: bool) {
-        let of = |value| Concern::of_text(Path::new(name), &text.replace('X', value));
+        let of = |value| Concern::from_text(Path::new(name), &text.replace('X', value));
         assert_eq!(of("1") != of("2"), concerns, "{:?}", of("1"));
     }
 
@@ -335,7 +429,7 @@ mod tests {
             lines in prop::collection::vec(select(&["kind: Pod", "metadata: {name: redis}", "image: redis", "redis:", "  a: [", "appendonly no"][..]), 0..6),
         ) {
             let text = lines.join("\n") + "\n";
-            prop_assert_eq!(Concern::of_text(Path::new(name), &text), Concern::of_text(Path::new(name), &format!("# note\n{text}")));
+            prop_assert_eq!(Concern::from_text(Path::new(name), &text), Concern::from_text(Path::new(name), &format!("# note\n{text}")));
         }
     }
 }

@@ -1,68 +1,78 @@
-//! Whether a deployment tool deletes the claim of a Redis at an upgrade. A run never does, so it
-//! cannot show that.
+//! Predicts whether a deployment tool deletes the PersistentVolumeClaim of a Redis in an upgrade.
+//!
+//! A test run never deletes a claim, so it cannot show this loss by itself.
 
 use super::roles::{Redis, Volume};
 use crate::manifest::{ManifestSet, Object, ObjectKey, Removal, pointer};
 
-/// Rendered manifests no longer show their tool. So `gate` leaves its answer on the old workload: a
-/// sentence, or nothing if the claim stays.
-const ANSWER: &str = "/metadata/annotations/redis-conformance.local~1claim-deletion";
+/// The annotation in which `gate` leaves its prediction on the old workload, because rendered
+/// manifests no longer show their tool. It holds a sentence, or is empty if the claim stays.
+const CLAIM_DELETION_ANNOTATION: &str =
+    "/metadata/annotations/redis-conformance.local~1claim-deletion";
 
 impl Redis {
-    /// Says which object the change deletes with the data, and why. `set` has this Redis, and
-    /// `removal` knows the tool.
+    /// Returns a sentence that says which object the change deletes together with the data, and
+    /// why. Returns `None` if the data stays.
+    ///
+    /// `set` contains this Redis. `removal_of` says whether the deployment tool deletes an object.
     pub(crate) fn claim_deletion(
         &self,
         set: &ManifestSet,
-        removal: impl Fn(&ObjectKey) -> Option<Removal>,
+        removal_of: impl Fn(&ObjectKey) -> Option<Removal>,
     ) -> Option<String> {
-        let removals =
-            self.data_holders(set).into_iter().filter_map(|key| Some((removal(&key)?, key)));
-        let (removal, key) = removals.max_by_key(|(removal, _)| removal.is_certain)?;
+        let mut removals = Vec::new();
+        for key in self.data_holders(set) {
+            if let Some(removal) = removal_of(&key) {
+                removals.push((key, removal));
+            }
+        }
+
+        let (key, removal) = removals.into_iter().max_by_key(|(_, removal)| removal.is_certain)?;
         Some(removal.of(&key))
     }
 
-    /// The same for an upgrade from `old` to `new`.
+    /// Like [`Self::claim_deletion`], for an upgrade from `old` to `new`. It uses the prediction of
+    /// `gate` if there is one, and otherwise looks for objects that `new` no longer has.
     pub(crate) fn claim_deletion_between(
         &self,
         old: &ManifestSet,
         new: &ManifestSet,
     ) -> Option<String> {
-        match old.get(&self.server.id.workload)?.str_at(ANSWER) {
+        let old_workload = old.get(&self.server.id.workload)?;
+        match old_workload.str_at(CLAIM_DELETION_ANNOTATION) {
             Some("") => None,
-            Some(answer) => Some(answer.to_owned()),
+            Some(prediction) => Some(prediction.to_owned()),
             None => self.claim_deletion(old, |key| {
                 if new.get(key).is_some() { None } else { old.get(key)?.removal_without_owner() }
             }),
         }
     }
 
-    /// The objects whose deletion deletes its claim.
+    /// Returns the objects whose deletion also deletes the claim of this Redis.
     fn data_holders(&self, set: &ManifestSet) -> Vec<ObjectKey> {
-        let key = &self.server.id.workload;
-        let Some(workload) = set.get(key).filter(|workload| !workload.is_of_compose()) else {
+        let workload_key = &self.server.id.workload;
+        let Some(workload) = set.get(workload_key).filter(|object| !object.is_of_compose()) else {
             return Vec::new();
         };
+
         let namespace = ObjectKey {
             kind: "Namespace".into(),
             namespace: String::new(),
-            name: key.namespace.clone(),
+            name: workload_key.namespace.clone(),
         };
-        let deletes_claims = workload
-            .str_at("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted")
-            == Some("Delete");
+        let retention = workload.str_at("/spec/persistentVolumeClaimRetentionPolicy/whenDeleted");
+        let deletes_claims = retention == Some("Delete");
+
         match &self.data.volume {
             Volume::Claim { name, .. } => {
-                vec![
-                    namespace,
-                    ObjectKey {
-                        kind: "PersistentVolumeClaim".into(),
-                        name: name.clone(),
-                        ..key.clone()
-                    },
-                ]
+                let claim = ObjectKey {
+                    kind: "PersistentVolumeClaim".into(),
+                    name: name.clone(),
+                    ..workload_key.clone()
+                };
+                vec![namespace, claim]
             }
-            Volume::Template { .. } if deletes_claims => vec![namespace, key.clone()],
+            Volume::Template { .. } if deletes_claims => vec![namespace, workload_key.clone()],
             Volume::Template { .. } => vec![namespace],
             _ => Vec::new(),
         }
@@ -70,8 +80,9 @@ impl Redis {
 }
 
 impl Object {
-    /// Keeps the answer of [`Redis::claim_deletion`] for the run of an upgrade.
+    /// Stores the result of [`Redis::claim_deletion`] on this workload, for the upgrade test.
     pub(crate) fn record_claim_deletion(&mut self, deletion: Option<String>) {
-        pointer::set(&mut self.json, ANSWER, deletion.unwrap_or_default().into());
+        let prediction = deletion.unwrap_or_default();
+        pointer::set(&mut self.json, CLAIM_DELETION_ANNOTATION, prediction.into());
     }
 }

@@ -1,149 +1,189 @@
-//! What differs between two sets, field by field.
+//! Compares two versions of a set of manifests: which fields differ, and which old Redis becomes
+//! which new one.
 
 use super::roles::{Redis, Volume};
-use crate::manifest::{ManifestSet, ObjectKey, Roles, object::pointer};
+use crate::manifest::{ManifestSet, Object, ObjectKey, Roles, object::pointer};
 use serde_json::Value;
 use std::{collections::BTreeSet, fmt};
 
-/// A field that one set has otherwise than the other.
+/// A field whose value differs between two sets.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Difference {
-    /// The object.
+    /// The object that has the field.
     pub key: ObjectKey,
-    /// The field; empty for a whole object.
+    /// The JSON pointer to the field. It is empty if the whole object is added or removed.
     pub pointer: String,
-    /// In the first set.
+    /// The value in the first set, or `None` if it is missing there.
     pub before: Option<Value>,
-    /// In the second.
+    /// The value in the second set, or `None` if it is missing there.
     pub after: Option<Value>,
 }
 
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let show = |value: &Option<Value>| {
-            value.as_ref().map_or_else(|| "nothing".to_owned(), Value::to_string)
-        };
         match self.pointer.as_str() {
             "" if self.before.is_none() => write!(f, "{} is added", self.key),
             "" => write!(f, "{} is left out", self.key),
-            field => write!(
-                f,
-                "{field} of {} from {} to {}",
-                self.key,
-                show(&self.before),
-                show(&self.after)
-            ),
+            field => {
+                let before = value_or_nothing(self.before.as_ref());
+                let after = value_or_nothing(self.after.as_ref());
+                write!(f, "{field} of {} from {before} to {after}", self.key)
+            }
         }
     }
+}
+
+fn value_or_nothing(value: Option<&Value>) -> String {
+    value.map_or_else(|| "nothing".to_owned(), Value::to_string)
 }
 
 #[doc(hidden)]
 impl ManifestSet {
-    /// Every field in which `other` differs.
+    /// Returns every field in which `other` differs from this set.
     #[must_use]
     pub fn differences(&self, other: &Self) -> Vec<Difference> {
         let keys: BTreeSet<ObjectKey> =
-            self.objects.iter().chain(&other.objects).map(crate::manifest::Object::key).collect();
-        let mut found = Vec::new();
+            self.objects.iter().chain(&other.objects).map(Object::key).collect();
+
+        let mut differences = Vec::new();
         for key in keys {
-            compare(
-                &key,
-                "",
-                self.get(&key).map(|object| &object.json),
-                other.get(&key).map(|object| &object.json),
-                &mut found,
-            );
+            let before = self.get(&key).map(|object| &object.json);
+            let after = other.get(&key).map(|object| &object.json);
+            collect_differences(&key, "", before, after, &mut differences);
         }
-        found
+        differences
     }
 
-    /// The index of the Redis in this set that becomes the one at `index` of the `new` set; `None`
-    /// if that one is added.
+    /// Returns the index of the Redis in this set that becomes the one at `index` in the `new` set.
+    /// Returns `None` if that Redis is newly added.
     pub(crate) fn counterpart(&self, new: &Self, index: usize) -> Option<usize> {
-        *Roles::of(self).counterparts(&Roles::of(new)).get(index)?
+        let counterparts = Roles::of(self).counterparts(&Roles::of(new));
+        *counterparts.get(index)?
     }
 }
 
-type Likeness<'f> = &'f dyn Fn(&Redis, &Redis) -> bool;
+/// Something that an old and a new Redis have in common, and that suggests they are the same.
+#[derive(Clone, Copy)]
+enum CounterpartClue {
+    Container,
+    Workload,
+    DataVolume,
+    WorkloadName,
+    Service,
+    /// The same variable of the same client leads to both.
+    ClientVariable,
+    /// Nothing. The servers that are left over are paired in their order.
+    Leftover,
+}
+
+impl CounterpartClue {
+    const STRONGEST_FIRST: [Self; 7] = [
+        Self::Container,
+        Self::Workload,
+        Self::DataVolume,
+        Self::WorkloadName,
+        Self::Service,
+        Self::ClientVariable,
+        Self::Leftover,
+    ];
+
+    fn holds(self, old: &Redis, old_roles: &Roles, new: &Redis, new_roles: &Roles) -> bool {
+        let old_id = &old.server.id;
+        let new_id = &new.server.id;
+        match self {
+            Self::Container => old_id.workload == new_id.workload && old_id.name == new_id.name,
+            Self::Workload => old_id.workload == new_id.workload,
+            Self::DataVolume => share_data_volume(old, new),
+            Self::WorkloadName => old_id.workload.name == new_id.workload.name,
+            Self::Service => old.server.services.iter().any(|port| has_service(new, &port.key)),
+            Self::ClientVariable => {
+                !client_variables(old_roles, old).is_disjoint(&client_variables(new_roles, new))
+            }
+            Self::Leftover => true,
+        }
+    }
+}
 
 impl Roles {
-    /// For each `new` Redis, the index of the one that becomes it. A Redis is followed by its name,
-    /// its data, its Services and its clients.
+    /// Returns, for each Redis in `new`, the index of the old Redis that becomes it, or `None` if
+    /// it is newly added. A Redis is recognised by its name, its data, its Services or its clients.
     pub(crate) fn counterparts(&self, new: &Self) -> Vec<Option<usize>> {
-        let has_its_data = |old: &Redis, new: &Redis| match (&old.data.volume, &new.data.volume) {
-            (Volume::Claim { name, .. }, Volume::Claim { name: other, .. }) => {
-                name == other
-                    && old.server.id.workload.namespace == new.server.id.workload.namespace
-            }
-            (one @ Volume::HostPath { .. }, other) => one == other,
-            _ => false,
-        };
-        let alike: [Likeness<'_>; 7] = [
-            &|old, new| {
-                (&old.server.id.workload, &old.server.id.name)
-                    == (&new.server.id.workload, &new.server.id.name)
-            },
-            &|old, new| old.server.id.workload == new.server.id.workload,
-            &has_its_data,
-            &|old, new| old.server.id.workload.name == new.server.id.workload.name,
-            &|old, new| {
-                old.server
-                    .services
+        let mut counterparts: Vec<Option<usize>> = vec![None; new.redis.len()];
+        let mut unmatched_old: Vec<usize> = (0..self.redis.len()).collect();
+
+        for clue in CounterpartClue::STRONGEST_FIRST {
+            for (counterpart, new_redis) in counterparts.iter_mut().zip(&new.redis) {
+                if counterpart.is_some() {
+                    continue;
+                }
+
+                let position = unmatched_old
                     .iter()
-                    .any(|one| new.server.services.iter().any(|other| other.key == one.key))
-            },
-            &|was, now| !self.settings_for(was).is_disjoint(&new.settings_for(now)),
-            &|_, _| true,
-        ];
-        let mut matched: Vec<Option<usize>> = vec![None; new.redis.len()];
-        let mut open: Vec<usize> = (0..self.redis.len()).collect();
-        for is_alike in alike {
-            for (found, redis) in
-                matched.iter_mut().zip(&new.redis).filter(|(found, _)| found.is_none())
-            {
-                *found = open
-                    .iter()
-                    .position(|old| is_alike(&self.redis[*old], redis))
-                    .map(|position| open.remove(position));
+                    .position(|&old| clue.holds(&self.redis[old], self, new_redis, new));
+                if let Some(position) = position {
+                    *counterpart = Some(unmatched_old.remove(position));
+                }
             }
         }
-        matched
-    }
-
-    /// The clients that name a Service of this Redis, each with its variable.
-    fn settings_for(&self, redis: &Redis) -> BTreeSet<(&ObjectKey, &str)> {
-        let all = self.clients.iter().flat_map(|client| {
-            client.addresses.iter().map(move |address| (&client.id.workload, address))
-        });
-        let own = all.filter(|(_, address)| {
-            redis.server.services.iter().any(|service| service.key == address.service)
-        });
-        own.map(|(client, address)| (client, address.variable.as_str())).collect()
+        counterparts
     }
 }
 
-fn compare(
+/// Whether both keep their data in the same claim or the same host path.
+fn share_data_volume(old: &Redis, new: &Redis) -> bool {
+    match (&old.data.volume, &new.data.volume) {
+        (Volume::Claim { name: old_name, .. }, Volume::Claim { name: new_name, .. }) => {
+            old_name == new_name
+                && old.server.id.workload.namespace == new.server.id.workload.namespace
+        }
+        (Volume::HostPath { .. }, _) => old.data.volume == new.data.volume,
+        _ => false,
+    }
+}
+
+fn has_service(redis: &Redis, service: &ObjectKey) -> bool {
+    redis.server.services.iter().any(|port| port.key == *service)
+}
+
+/// Returns the workload and the name of each client variable that names a Service of this Redis.
+fn client_variables<'r>(roles: &'r Roles, redis: &Redis) -> BTreeSet<(&'r ObjectKey, &'r str)> {
+    let mut variables = BTreeSet::new();
+    for client in &roles.clients {
+        for address in &client.addresses {
+            if has_service(redis, &address.service) {
+                variables.insert((&client.id.workload, address.variable.as_str()));
+            }
+        }
+    }
+    variables
+}
+
+/// Adds the differences at and below the pointer `at`. Lists of different lengths count as one
+/// difference.
+fn collect_differences(
     key: &ObjectKey,
     at: &str,
     before: Option<&Value>,
     after: Option<&Value>,
-    found: &mut Vec<Difference>,
+    differences: &mut Vec<Difference>,
 ) {
     match (before, after) {
         (Some(before), Some(after)) if before == after => {}
         (Some(Value::Object(before)), Some(Value::Object(after))) => {
             let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
             for name in names {
-                compare(key, &pointer::join(at, name), before.get(name), after.get(name), found);
+                let field_at = pointer::join(at, name);
+                collect_differences(key, &field_at, before.get(name), after.get(name), differences);
             }
         }
         (Some(Value::Array(before)), Some(Value::Array(after))) if before.len() == after.len() => {
             for (index, (before, after)) in before.iter().zip(after).enumerate() {
-                compare(key, &format!("{at}/{index}"), Some(before), Some(after), found);
+                let item_at = format!("{at}/{index}");
+                collect_differences(key, &item_at, Some(before), Some(after), differences);
             }
         }
         (before, after) => {
-            found.push(Difference {
+            differences.push(Difference {
                 key: key.clone(),
                 pointer: at.to_owned(),
                 before: before.cloned(),

@@ -1,14 +1,16 @@
-//! Follows what the manifests declare around a Redis to its other end, and lists what has none. It
-//! judges no start script.
+//! Finds the loose ends of a Redis: things that the manifests declare on one side only.
+//!
+//! Examples are a reference to a Secret that no file has, a config file that no pod mounts, and a
+//! server that no Service selects. Start scripts are not examined here.
 
 use super::{
-    roles::{Monitor, Redis, Roles, Sentinel},
+    roles::{Monitor, Redis, Roles, Sentinel, Server},
     stand_in::{makers::Maker, nearly::is_nearly, references::Reference},
 };
 use crate::{
     base::products::mentions_redis,
     manifest::{
-        Index, Object, ObjectKey, Workload, is_built_in,
+        Container, Index, Object, ObjectKey, Workload, is_built_in,
         object::{
             index::leads_to,
             json::{every_text, list, map, text},
@@ -22,110 +24,115 @@ use std::{
 };
 
 const CLAIM: &str = "PersistentVolumeClaim";
+const REDIS_PORT: u16 = 6379;
 
-/// Something of a Redis that is declared at one end only.
+/// A part of a Redis that is declared on one side only.
 pub(crate) enum LooseEnd<'s> {
-    /// Redis reads no config file, and no pod has this ConfigMap, which holds one.
+    /// Redis reads no config file, although the ConfigMap `holder` has one under `key`. No pod uses
+    /// that ConfigMap.
     SpareConfig { holder: &'s Object, key: &'s str },
-    /// Its pod needs an object that no file has, or a key that the object lacks. `similar` is a
-    /// name that a file has.
-    Missing { reference: Reference, similar: Option<&'s str> },
-    /// No Service leads to it, and its pod has no client. `meant` selects it at another port, or
-    /// has its port and selects no pod. `is_needed` is false if the set has other programs, and
-    /// none of them has a variable about Redis.
-    NoService { meant: Option<&'s Object>, is_needed: bool },
+    /// The pod needs an object that no file has, or a key that the object lacks.
+    Missing {
+        reference: Reference,
+        /// An existing name that may be the one that was meant.
+        similar: Option<&'s str>,
+    },
+    /// No Service leads to Redis, and its pod contains no client.
+    NoService {
+        /// A Service that selects the pod with another port, or has the port but selects no pod.
+        meant: Option<&'s Object>,
+        /// False if the set has other programs, and none of them has a variable about Redis.
+        is_needed: bool,
+    },
 }
 
-/// The loose ends of a set. What needs the whole set is read once, and only if a Redis asks for it.
+/// A Redis config file in a ConfigMap that no pod uses.
+struct UnusedConfigFile<'s> {
+    config_map: &'s Object,
+    key: &'s str,
+}
+
+/// Finds the loose ends of each Redis in a set. Facts about the whole set are computed once, when
+/// they are first needed.
 pub(crate) struct Ends<'s> {
     set: &'s Index<'s>,
     roles: &'s Roles,
-    /// By the first Redis of their namespace that reads no config file.
-    spare_configs: OnceLock<HashMap<&'s ObjectKey, Vec<(&'s Object, &'s str)>>>,
+    /// Each file is listed under the workload of the first Redis in its namespace that reads no
+    /// config file.
+    unused_configs: OnceLock<HashMap<&'s ObjectKey, Vec<UnusedConfigFile<'s>>>>,
     /// The namespaces and names of the objects that pods refer to.
-    used: OnceLock<HashSet<(String, String)>>,
+    referenced_names: OnceLock<HashSet<(String, String)>>,
     makers: OnceLock<BTreeMap<ObjectKey, Maker>>,
-    /// By namespace, a claim that is named for Redis and that no pod refers to.
+    /// By namespace, the name of a claim that is named for Redis and that no pod refers to.
     idle_claims: OnceLock<HashMap<&'s str, &'s str>>,
-    /// By namespace, a Service with the port of Redis that selects no pod.
+    /// By namespace, a Service that has the port of Redis and selects no pod.
     idle_services: OnceLock<HashMap<&'s str, &'s Object>>,
-    /// Whether a program that is no server has a variable about Redis.
+    /// Whether a program other than a server has a variable about Redis.
     has_client: OnceLock<bool>,
-    /// The texts of custom resources. An operator or a release may make or use an object of such a
-    /// name.
-    of_custom_resources: OnceLock<HashSet<&'s str>>,
+    /// All strings in custom resources. An operator or a release may create or use an object of
+    /// such a name.
+    custom_resource_strings: OnceLock<HashSet<&'s str>>,
 }
 
 impl<'s> Ends<'s> {
     pub(crate) fn of(set: &'s Index<'s>, roles: &'s Roles) -> Self {
-        let (spare_configs, used, idle_claims, idle_services, has_client, of_custom_resources) =
-            Default::default();
         Self {
             set,
             roles,
+            unused_configs: OnceLock::new(),
+            referenced_names: OnceLock::new(),
             makers: OnceLock::new(),
-            spare_configs,
-            used,
-            idle_claims,
-            idle_services,
-            has_client,
-            of_custom_resources,
+            idle_claims: OnceLock::new(),
+            idle_services: OnceLock::new(),
+            has_client: OnceLock::new(),
+            custom_resource_strings: OnceLock::new(),
         }
     }
 
-    /// Compose has none: each of its services has a name, and it refuses a reference to nothing.
+    /// Returns the loose ends of one Redis.
+    ///
+    /// A Compose service has none: it can always be reached by its name, and Compose refuses a
+    /// reference to something that does not exist.
     pub(crate) fn loose(&self, redis: &Redis) -> Vec<LooseEnd<'s>> {
-        let object =
-            self.set.get(&redis.server.id.workload).filter(|object| !object.is_of_compose());
+        let key = &redis.server.id.workload;
+        let object = self.set.get(key).filter(|object| !object.is_of_compose());
         let Some(workload) = object.and_then(Workload::of) else { return Vec::new() };
-        let mut ends = self.missing(&workload);
-        ends.extend(self.no_service(redis, &workload));
-        if reads_no_file(redis) {
-            let spare = self
-                .spare_configs
-                .get_or_init(|| self.find_spare_configs())
-                .get(&redis.server.id.workload);
-            ends.extend(
-                spare
-                    .into_iter()
-                    .flatten()
-                    .map(|&(holder, key)| LooseEnd::SpareConfig { holder, key }),
-            );
+
+        let mut ends = self.missing_references(&workload);
+        ends.extend(self.missing_service(redis, &workload));
+
+        if reads_no_config_file(redis) {
+            let unused_configs = self.unused_configs.get_or_init(|| self.find_unused_configs());
+            if let Some(files) = unused_configs.get(key) {
+                for file in files {
+                    ends.push(LooseEnd::SpareConfig { holder: file.config_map, key: file.key });
+                }
+            }
         }
         ends
     }
 
-    fn is_in_custom_resource(&self, name: &str) -> bool {
-        let read = || {
-            let (all, mut texts) = (self.set.all, Vec::new());
-            all.objects
-                .iter()
-                .filter(|object| !is_built_in(object.api_version()))
-                .for_each(|object| every_text(&object.json, &mut texts));
-            texts.into_iter().collect()
-        };
-        self.of_custom_resources.get_or_init(read).contains(name)
-    }
-
+    /// Returns the workload's references to ConfigMaps, Secrets and claims.
     fn references(&self, workload: &Workload<'_>) -> Vec<Reference> {
-        let all = [
-            Reference::all_of(self.set, workload),
-            Reference::by_sub_path(workload),
-            Reference::claims(workload),
-        ];
-        all.into_iter().flatten().filter(|reference| !reference.to.name.is_empty()).collect()
+        let mut references = Reference::all_of(self.set, workload);
+        references.extend(Reference::by_sub_path(workload));
+        references.extend(Reference::claims(workload));
+        references.retain(|reference| !reference.to.name.is_empty());
+        references
     }
 
-    fn missing(&self, workload: &Workload<'s>) -> Vec<LooseEnd<'s>> {
+    /// Returns one loose end for each object or key that the workload needs and no file has.
+    fn missing_references(&self, workload: &Workload<'s>) -> Vec<LooseEnd<'s>> {
         let mut seen = HashSet::new();
         let mut ends = Vec::new();
         for reference in self.references(workload) {
-            match reference
-                .is_met(self.set, self.makers.get_or_init(|| Maker::all_of(self.set.all)))
-            {
+            let makers = self.makers.get_or_init(|| Maker::all_of(self.set.all));
+            match reference.is_met(self.set, makers) {
+                // The files provide the object, but not the key.
                 Some(false) if seen.insert((reference.to.clone(), reference.entry.clone())) => {
                     ends.extend(self.missing_key(reference));
                 }
+                // No file provides the object.
                 None if seen.insert((reference.to.clone(), None)) => {
                     ends.extend(self.missing_object(workload.object, reference));
                 }
@@ -142,70 +149,59 @@ impl<'s> Ends<'s> {
             .into_iter()
             .flat_map(|field| map(&object.json, field).keys())
             .collect();
-        // A controller fills in an empty Secret, or one with its annotation.
+
+        // A controller may fill in a Secret that is empty or has the controller's annotation.
         let is_annotated =
             object.kind() == "Secret" && !map(&object.json, "/metadata/annotations").is_empty();
         if keys.is_empty() || is_annotated {
             return None;
         }
-        let similar = keys.into_iter().map(String::as_str).find(|known| is_nearly(known, wanted));
+
+        let similar = keys.into_iter().map(String::as_str).find(|key| is_nearly(key, wanted));
         Some(LooseEnd::Missing { reference, similar })
     }
 
-    /// Many objects are made outside the files on purpose, Secrets above all. One counts only if
-    /// something shows that it belongs here.
+    /// Many objects, above all Secrets, are created outside the files on purpose. So a missing
+    /// object counts only if something shows that it belongs in these files.
     fn missing_object(&self, owner: &'s Object, reference: Reference) -> Option<LooseEnd<'s>> {
         let name = reference.to.name.as_str();
         let kind =
             ["Secret", "ConfigMap", CLAIM].into_iter().find(|kind| *kind == reference.to.kind)?;
-        let others = self.set.of_kind(kind, owner.namespace()).iter().map(|object| object.name());
-        let mut similar = others
-            .filter(|other| other.len().abs_diff(name.len()) <= 1)
-            .find(|other| is_nearly(other, name));
-        if similar.is_none() && kind == CLAIM {
-            similar = self
-                .idle_claims
-                .get_or_init(|| self.find_idle_claims())
-                .get(owner.namespace())
-                .copied();
+
+        let similar = self.similar_name(kind, owner.namespace(), name);
+        let belongs_here = similar.is_some() || seems_to_belong_to(owner, kind, name);
+        if !belongs_here {
+            return None;
         }
-        let is_own = match kind {
-            "ConfigMap" => name.starts_with(owner.name()) || mentions_redis(name),
-            CLAIM => {
-                name.starts_with(owner.name())
-                    && owner.place.file.iter().any(|part| part == "templates")
-            }
-            _ => false,
-        };
-        let belongs_here = is_own || similar.is_some();
-        if !belongs_here || self.is_in_custom_resource(name) || self.set.all.lacks_by_stand_in(name)
-        {
+        if self.is_in_custom_resource(name) || self.set.all.lacks_by_stand_in(name) {
             return None;
         }
         Some(LooseEnd::Missing { reference: Reference { entry: None, ..reference }, similar })
     }
 
-    /// Replicas and the nodes of a cluster are found through their peers.
-    fn no_service(&self, redis: &Redis, workload: &Workload<'s>) -> Option<LooseEnd<'s>> {
-        let (server, namespace) = (&redis.server, workload.object.namespace());
-        if !server.services.is_empty()
-            || redis.replicates
-            || redis.is_cluster()
-            || server.config.setting("unixsocket").is_some()
-        {
+    /// Returns the name of an existing object that may have been meant instead of `name`: one that
+    /// is spelt nearly the same, or else an unused Redis claim.
+    fn similar_name(&self, kind: &'static str, namespace: &'s str, name: &str) -> Option<&'s str> {
+        for object in self.set.of_kind(kind, namespace) {
+            let other = object.name();
+            if other.len().abs_diff(name.len()) <= 1 && is_nearly(other, name) {
+                return Some(other);
+            }
+        }
+
+        if kind != CLAIM {
             return None;
         }
-        let has_other_way =
-            workload.containers().filter(|container| !container.init).any(|container| {
-                container.pointer != server.id.pointer
-                    && !container.image().base().contains("exporter")
-                    || list(container.json, "/ports").iter().any(|port| !port["hostPort"].is_null())
-            });
-        let is_on_host = workload.object.at(&format!("{}/hostNetwork", workload.pod_spec()))
-            == Some(&Value::Bool(true));
-        if has_other_way || is_on_host || !server.pod_services(self.set).is_empty() {
+        self.idle_claims.get_or_init(|| self.find_idle_claims()).get(namespace).copied()
+    }
+
+    /// Returns [`LooseEnd::NoService`] if clients have no way to reach this Redis.
+    fn missing_service(&self, redis: &Redis, workload: &Workload<'s>) -> Option<LooseEnd<'s>> {
+        let server = &redis.server;
+        if self.may_be_reachable(redis, workload) {
             return None;
         }
+
         let selecting: Vec<&'s Object> = self
             .set
             .selectors("Service", workload)
@@ -214,24 +210,72 @@ impl<'s> Ends<'s> {
         let is_port_unknown =
             server.config.unknown("port").is_some() || redis.hidden_start.is_some();
         // The name of a headless Service leads to every port.
-        if selecting
-            .iter()
-            .any(|service| is_port_unknown || service.str_at("/spec/clusterIP") == Some("None"))
-        {
+        if selecting.iter().any(|service| is_port_unknown || is_headless(service)) {
             return None;
         }
-        let idle =
-            self.idle_services.get_or_init(|| self.find_idle_services()).get(namespace).copied();
-        // Endpoints may be written by hand, and a pod with rights may add labels.
-        let may_lead_here = |service: &Object| {
-            service.at("/spec/selector").is_none()
-                || !self.set.of_kind("RoleBinding", namespace).is_empty()
-        };
+
+        let idle_services = self.idle_services.get_or_init(|| self.find_idle_services());
+        let idle_service = idle_services.get(workload.object.namespace()).copied();
+        if idle_service.is_some_and(|service| self.may_get_endpoints(service)) {
+            return None;
+        }
+
         let is_alone = self.roles.others.is_empty()
             && workload.containers().all(|other| other.init || other.pointer == server.id.pointer);
         let is_needed = is_alone || *self.has_client.get_or_init(|| self.find_client());
-        (!idle.is_some_and(may_lead_here))
-            .then(|| LooseEnd::NoService { meant: idle.or(selecting.first().copied()), is_needed })
+        Some(LooseEnd::NoService { meant: idle_service.or(selecting.first().copied()), is_needed })
+    }
+
+    /// Whether Redis has a Service, or clients may reach it without one.
+    fn may_be_reachable(&self, redis: &Redis, workload: &Workload<'_>) -> bool {
+        let server = &redis.server;
+        if !server.services.is_empty() {
+            return true;
+        }
+
+        // Replicas and the nodes of a Redis Cluster are found through their peers.
+        let has_peers = redis.replicates || redis.is_cluster();
+        if has_peers || server.config.setting("unixsocket").is_some() {
+            return true;
+        }
+
+        let has_access_in_pod = workload
+            .containers()
+            .filter(|container| !container.init)
+            .any(|container| may_be_client(&container, server) || has_host_port(&container));
+        let host_network = workload.object.at(&format!("{}/hostNetwork", workload.pod_spec()));
+        let is_on_host_network = host_network == Some(&Value::Bool(true));
+        has_access_in_pod || is_on_host_network || !server.pod_services(self.set).is_empty()
+    }
+
+    /// Whether a Service that selects no pod may get endpoints anyway. Endpoints may be written by
+    /// hand, and a pod with permissions may add labels.
+    fn may_get_endpoints(&self, service: &Object) -> bool {
+        service.at("/spec/selector").is_none()
+            || !self.set.of_kind("RoleBinding", service.namespace()).is_empty()
+    }
+
+    /// Whether a pod refers to the object, or a custom resource has its name.
+    fn is_used(&self, object: &Object) -> bool {
+        let referenced = self.referenced_names.get_or_init(|| self.find_referenced_names());
+        referenced.contains(&(object.namespace().to_owned(), object.name().to_owned()))
+            || self.is_in_custom_resource(object.name())
+    }
+
+    fn is_in_custom_resource(&self, name: &str) -> bool {
+        let strings =
+            self.custom_resource_strings.get_or_init(|| self.find_custom_resource_strings());
+        strings.contains(name)
+    }
+
+    fn find_custom_resource_strings(&self) -> HashSet<&'s str> {
+        let mut strings = Vec::new();
+        for object in &self.set.all.objects {
+            if !is_built_in(object.api_version()) {
+                every_text(&object.json, &mut strings);
+            }
+        }
+        strings.into_iter().collect()
     }
 
     fn find_client(&self) -> bool {
@@ -241,147 +285,187 @@ impl<'s> Ends<'s> {
     }
 
     fn find_idle_services(&self) -> HashMap<&'s str, &'s Object> {
-        let all = self.set.all;
-        let is_idle = |service: &&'s Object| {
-            list(&service.json, "/spec/ports").iter().any(|port| port["port"] == 6379)
-                && service.str_at("/spec/type") != Some("ExternalName")
-                && !self.set.candidates(service).iter().any(|workload| leads_to(service, workload))
-        };
-        all.objects
-            .iter()
-            .filter(|object| object.kind() == "Service")
-            .filter(is_idle)
-            .map(|service| (service.namespace(), service))
-            .collect()
-    }
+        let mut idle = HashMap::new();
+        for service in self.set.all.objects.iter().filter(|object| object.kind() == "Service") {
+            let has_redis_port =
+                list(&service.json, "/spec/ports").iter().any(|port| port["port"] == REDIS_PORT);
+            if !has_redis_port || service.str_at("/spec/type") == Some("ExternalName") {
+                continue;
+            }
 
-    fn is_used(&self, object: &'s Object) -> bool {
-        let used = self.used.get_or_init(|| self.find_used());
-        used.contains(&(object.namespace().to_owned(), object.name().to_owned()))
-            || self.is_in_custom_resource(object.name())
-    }
-
-    fn find_used(&self) -> HashSet<(String, String)> {
-        let mut used = HashSet::new();
-        for workload in self.set.all.workloads() {
-            let required =
-                self.references(&workload).into_iter().map(|reference| reference.to.name);
-            let volumes = list(&workload.object.json, &format!("{}/volumes", workload.pod_spec()));
-            let optional = volumes.iter().map(|volume| text(volume, "/configMap/name").to_owned());
-            used.extend(
-                required.chain(optional).map(|name| (workload.object.namespace().to_owned(), name)),
-            );
-        }
-        used
-    }
-
-    /// One that ends with a number may be that of a claim template.
-    fn find_idle_claims(&self) -> HashMap<&'s str, &'s str> {
-        let claims = self
-            .set
-            .all
-            .objects
-            .iter()
-            .filter(|object| object.kind() == CLAIM && mentions_redis(object.name()));
-        let idle = claims.filter(|claim| {
-            !claim.name().ends_with(|letter: char| letter.is_ascii_digit()) && !self.is_used(claim)
-        });
-        idle.map(|claim| (claim.namespace(), claim.name())).collect()
-    }
-
-    fn find_spare_configs(&self) -> HashMap<&'s ObjectKey, Vec<(&'s Object, &'s str)>> {
-        let readers = self
-            .roles
-            .redis
-            .iter()
-            .rev()
-            .filter(|redis| reads_no_file(redis))
-            .map(|redis| &redis.server.id.workload);
-        let readers: HashMap<&str, &'s ObjectKey> =
-            readers.map(|key| (key.namespace.as_str(), key)).collect();
-        let mut spare = HashMap::<_, Vec<_>>::new();
-        for holder in self.set.all.objects.iter().filter(|object| object.kind() == "ConfigMap") {
-            let Some(reader) = readers.get(holder.namespace()) else { continue };
-            let is_of_redis = |key: &&String| {
-                key.ends_with(".conf") && (mentions_redis(key) || mentions_redis(holder.name()))
-            };
-            for key in map(&holder.json, "/data")
-                .keys()
-                .filter(is_of_redis)
-                .filter(|_| !self.is_used(holder))
-            {
-                spare.entry(*reader).or_default().push((holder, key.as_str()));
+            let candidates = self.set.candidates(service);
+            if !candidates.iter().any(|workload| leads_to(service, workload)) {
+                idle.insert(service.namespace(), service);
             }
         }
-        spare
+        idle
+    }
+
+    fn find_referenced_names(&self) -> HashSet<(String, String)> {
+        let mut referenced = HashSet::new();
+        for workload in self.set.all.workloads() {
+            let namespace = workload.object.namespace();
+            for reference in self.references(&workload) {
+                referenced.insert((namespace.to_owned(), reference.to.name));
+            }
+
+            // The references above leave out optional ConfigMaps.
+            let volumes_at = format!("{}/volumes", workload.pod_spec());
+            for volume in list(&workload.object.json, &volumes_at) {
+                let name = text(volume, "/configMap/name");
+                referenced.insert((namespace.to_owned(), name.to_owned()));
+            }
+        }
+        referenced
+    }
+
+    fn find_idle_claims(&self) -> HashMap<&'s str, &'s str> {
+        let mut idle = HashMap::new();
+        for claim in self.set.all.objects.iter().filter(|object| object.kind() == CLAIM) {
+            // A claim whose name ends with a number may be that of a claim template.
+            let has_ordinal = claim.name().ends_with(|letter: char| letter.is_ascii_digit());
+            if mentions_redis(claim.name()) && !has_ordinal && !self.is_used(claim) {
+                idle.insert(claim.namespace(), claim.name());
+            }
+        }
+        idle
+    }
+
+    fn find_unused_configs(&self) -> HashMap<&'s ObjectKey, Vec<UnusedConfigFile<'s>>> {
+        let mut redis_by_namespace: HashMap<&'s str, &'s ObjectKey> = HashMap::new();
+        for redis in self.roles.redis.iter().filter(|redis| reads_no_config_file(redis)) {
+            let workload = &redis.server.id.workload;
+            redis_by_namespace.entry(workload.namespace.as_str()).or_insert(workload);
+        }
+
+        let mut unused: HashMap<&'s ObjectKey, Vec<UnusedConfigFile<'s>>> = HashMap::new();
+        let config_maps = self.set.all.objects.iter().filter(|object| object.kind() == "ConfigMap");
+        for config_map in config_maps {
+            let Some(&workload) = redis_by_namespace.get(config_map.namespace()) else { continue };
+            for key in map(&config_map.json, "/data").keys() {
+                if is_redis_config_file(config_map, key) && !self.is_used(config_map) {
+                    let file = UnusedConfigFile { config_map, key: key.as_str() };
+                    unused.entry(workload).or_default().push(file);
+                }
+            }
+        }
+        unused
     }
 }
 
-fn reads_no_file(Redis { server, hidden_start, .. }: &Redis) -> bool {
-    server.config.files.is_empty()
-        && !server.config.has_unknown_lines()
-        && hidden_start.is_none()
-        && server.replicas != Some(0)
+/// Whether the name of a missing object suggests that it belongs in the same files as the workload.
+fn seems_to_belong_to(workload: &Object, kind: &str, name: &str) -> bool {
+    let is_named_after_workload = name.starts_with(workload.name());
+    match kind {
+        "ConfigMap" => is_named_after_workload || mentions_redis(name),
+        CLAIM => {
+            let is_in_chart = workload.place.file.iter().any(|part| part == "templates");
+            is_named_after_workload && is_in_chart
+        }
+        _ => false,
+    }
+}
+
+/// Whether a container in the server's pod is neither the server nor an exporter.
+fn may_be_client(container: &Container<'_>, server: &Server) -> bool {
+    container.pointer != server.id.pointer && !container.image().base().contains("exporter")
+}
+
+fn has_host_port(container: &Container<'_>) -> bool {
+    list(container.json, "/ports").iter().any(|port| !port["hostPort"].is_null())
+}
+
+fn is_headless(service: &Object) -> bool {
+    service.str_at("/spec/clusterIP") == Some("None")
+}
+
+fn is_redis_config_file(config_map: &Object, key: &str) -> bool {
+    key.ends_with(".conf") && (mentions_redis(key) || mentions_redis(config_map.name()))
+}
+
+/// Whether this Redis runs, and certainly starts without a config file.
+fn reads_no_config_file(redis: &Redis) -> bool {
+    let server = &redis.server;
+    let is_start_known = !server.config.has_unknown_lines() && redis.hidden_start.is_none();
+    server.config.files.is_empty() && is_start_known && server.replicas != Some(0)
 }
 
 impl<'s> Workload<'s> {
-    /// The volumes and claim templates that no container mounts, each with its name and pointer.
+    /// Returns the name, JSON pointer and value of each volume and claim template that no container
+    /// mounts.
     pub(crate) fn unmounted(&self) -> Vec<(&'s str, String, &'s Value)> {
-        let mounts = self.containers().flat_map(|container| {
-            ["/volumeMounts", "/volumeDevices"].map(|field| list(container.json, field))
-        });
-        let mounted: Vec<&str> = mounts.flatten().map(|mount| text(mount, "/name")).collect();
-        let volumes = self
-            .object
-            .items_at(&format!("{}/volumes", self.pod_spec()))
-            .map(|(at, volume)| (text(volume, "/name"), at, volume));
-        let templates = self
-            .object
-            .items_at("/spec/volumeClaimTemplates")
-            .map(|(at, claim)| (text(claim, "/metadata/name"), at, claim));
-        volumes.chain(templates).filter(|(name, ..)| !mounted.contains(name)).collect()
-    }
-}
+        let mut mounted: Vec<&str> = Vec::new();
+        for container in self.containers() {
+            for field in ["/volumeMounts", "/volumeDevices"] {
+                let mounts = list(container.json, field);
+                mounted.extend(mounts.iter().map(|mount| text(mount, "/name")));
+            }
+        }
 
-/// Objects without a namespace may be applied to that of the others.
-fn may_have_service(set: &Index<'_>, client: &Object, name: &str) -> bool {
-    let is_open = |object: &Object| {
-        object.namespace() == "default" && !object.places.contains_key("/metadata/namespace")
-    };
-    let mut named = set.all.of_kind("Service").filter(|service| service.name() == name);
-    named.any(|service| {
-        service.namespace() == client.namespace() || is_open(service) || is_open(client)
-    })
+        let mut volumes = Vec::new();
+        for (at, volume) in self.object.items_at(&format!("{}/volumes", self.pod_spec())) {
+            volumes.push((text(volume, "/name"), at, volume));
+        }
+        for (at, template) in self.object.items_at("/spec/volumeClaimTemplates") {
+            volumes.push((text(template, "/metadata/name"), at, template));
+        }
+
+        volumes.retain(|(name, ..)| !mounted.contains(name));
+        volumes
+    }
 }
 
 impl Sentinel {
-    /// Its first monitor, if each one names a host of these files that nothing has. A script or
-    /// another image may fill in any host.
+    /// Returns the first monitor if every monitor names a host that these files should provide but
+    /// do not.
     pub(crate) fn stray_monitor(&self, set: &Index<'_>) -> Option<&Monitor> {
-        let (namespace, workload) = (
-            self.server.id.workload.namespace.as_str(),
-            Workload::of(set.get(&self.server.id.workload)?)?,
-        );
-        let is_stray = |monitor: &Monitor| {
-            let (host, labels) =
-                (monitor.host.as_str(), monitor.host.split('.').collect::<Vec<_>>());
-            let is_name = host.starts_with(char::is_alphabetic)
-                && host.chars().all(|letter| {
-                    letter.is_ascii_lowercase() || letter.is_ascii_digit() || ".-_".contains(letter)
-                });
-            let is_near = labels.len() == 1 && host != "localhost"
-                || labels.contains(&"svc") && labels.contains(&namespace);
-            is_name
-                && is_near
-                && labels.iter().take(2).all(|name| !may_have_service(set, workload.object, name))
-        };
-        let has_aliases =
-            workload.object.at(&format!("{}/hostAliases", workload.pod_spec())).is_some();
-        let is_plain = self.server.id.image.is_official()
-            && !self.server.config.has_unknown_lines()
-            && !has_aliases;
-        self.monitors.first().filter(|_| is_plain && self.monitors.iter().all(is_stray))
+        let server = &self.server;
+        let workload = Workload::of(set.get(&server.id.workload)?)?;
+
+        // A script or another image may fill in any host.
+        let is_config_known = server.id.image.is_official() && !server.config.has_unknown_lines();
+        let aliases = workload.object.at(&format!("{}/hostAliases", workload.pod_spec()));
+        if !is_config_known || aliases.is_some() {
+            return None;
+        }
+
+        let is_stray = |monitor: &Monitor| is_stray_host(&monitor.host, workload.object, set);
+        if self.monitors.iter().all(is_stray) { self.monitors.first() } else { None }
     }
+}
+
+/// Whether the host name points into the client's own namespace, but matches no Service there.
+fn is_stray_host(host: &str, client: &Object, set: &Index<'_>) -> bool {
+    let is_dns_name = host.starts_with(char::is_alphabetic) && host.chars().all(is_host_character);
+
+    let labels: Vec<&str> = host.split('.').collect();
+    let is_short_name = labels.len() == 1 && host != "localhost";
+    let is_in_own_namespace = labels.contains(&"svc") && labels.contains(&client.namespace());
+    let is_local = is_short_name || is_in_own_namespace;
+
+    // The Service is the first label, or the second in `POD.SERVICE`.
+    is_dns_name
+        && is_local
+        && !labels.iter().take(2).any(|name| may_have_service(set, client, name))
+}
+
+fn is_host_character(letter: char) -> bool {
+    letter.is_ascii_lowercase() || letter.is_ascii_digit() || ".-_".contains(letter)
+}
+
+/// Whether a Service of this name may be in the client's namespace. An object without a namespace
+/// may be applied to that of the others.
+fn may_have_service(set: &Index<'_>, client: &Object, name: &str) -> bool {
+    let mut services = set.all.of_kind("Service").filter(|service| service.name() == name);
+    services.any(|service| {
+        service.namespace() == client.namespace()
+            || states_no_namespace(service)
+            || states_no_namespace(client)
+    })
+}
+
+fn states_no_namespace(object: &Object) -> bool {
+    object.namespace() == "default" && !object.places.contains_key("/metadata/namespace")
 }
 
 #[cfg(test)]

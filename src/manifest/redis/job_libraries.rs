@@ -8,66 +8,75 @@ use crate::{
 use serde_json::Value;
 use std::path::Path;
 
+/// A library for background jobs, such as Sidekiq or Celery.
 pub(in crate::manifest) struct JobLibrary {
     pub(in crate::manifest) name: &'static str,
-    /// In commands and in the names of settings. One may be two words that follow each other.
-    words: &'static [&'static str],
+    /// The words that name it in commands and in the names of settings. A keyword may be two words
+    /// that follow each other.
+    keywords: &'static [&'static str],
+    /// Its names in dependency files.
     packages: &'static [&'static str],
-    /// It works with no other broker.
+    /// Whether Redis is the only broker that it supports.
     pub(in crate::manifest) needs_redis: bool,
 }
 
 pub(in crate::manifest) const ALL: &[JobLibrary] = &[
-    JobLibrary { name: "sidekiq", words: &["sidekiq"], packages: &["sidekiq"], needs_redis: true },
-    JobLibrary { name: "resque", words: &["resque"], packages: &["resque"], needs_redis: true },
+    JobLibrary {
+        name: "sidekiq",
+        keywords: &["sidekiq"],
+        packages: &["sidekiq"],
+        needs_redis: true,
+    },
+    JobLibrary { name: "resque", keywords: &["resque"], packages: &["resque"], needs_redis: true },
     JobLibrary {
         name: "bullmq",
-        words: &["bullmq"],
+        keywords: &["bullmq"],
         packages: &["bullmq", "@nestjs/bullmq"],
         needs_redis: true,
     },
     JobLibrary {
         name: "bull",
-        words: &["bull"],
+        keywords: &["bull"],
         packages: &["bull", "@nestjs/bull"],
         needs_redis: true,
     },
-    JobLibrary { name: "bee-queue", words: &[], packages: &["bee-queue"], needs_redis: true },
+    JobLibrary { name: "bee-queue", keywords: &[], packages: &["bee-queue"], needs_redis: true },
     JobLibrary {
         name: "rq",
-        words: &["rq", "rqworker"],
+        keywords: &["rq", "rqworker"],
         packages: &["rq", "django-rq", "flask-rq2"],
         needs_redis: true,
     },
-    JobLibrary { name: "arq", words: &["arq"], packages: &["arq"], needs_redis: true },
+    JobLibrary { name: "arq", keywords: &["arq"], packages: &["arq"], needs_redis: true },
     JobLibrary {
         name: "asynq",
-        words: &["asynq"],
+        keywords: &["asynq"],
         packages: &["github.com/hibiken/asynq"],
         needs_redis: true,
     },
     JobLibrary {
         name: "horizon",
-        words: &["artisan horizon"],
+        keywords: &["artisan horizon"],
         packages: &["laravel/horizon"],
         needs_redis: true,
     },
     JobLibrary {
         name: "celery",
-        words: &["celery", "celeryworker"],
+        keywords: &["celery", "celeryworker"],
         packages: &["celery"],
         needs_redis: false,
     },
     JobLibrary {
         name: "dramatiq",
-        words: &["dramatiq", "rundramatiq"],
+        keywords: &["dramatiq", "rundramatiq"],
         packages: &["dramatiq", "django-dramatiq"],
         needs_redis: false,
     },
-    JobLibrary { name: "huey", words: &["huey"], packages: &["huey"], needs_redis: false },
-    JobLibrary { name: "hangfire", words: &["hangfire"], packages: &[], needs_redis: false },
+    JobLibrary { name: "huey", keywords: &["huey"], packages: &["huey"], needs_redis: false },
+    JobLibrary { name: "hangfire", keywords: &["hangfire"], packages: &[], needs_redis: false },
 ];
 
+/// The files in which an application lists its dependencies, in the order of the search.
 pub(in crate::manifest) const DEPENDENCY_FILES: [&str; 9] = [
     "Gemfile",
     "package.json",
@@ -80,56 +89,86 @@ pub(in crate::manifest) const DEPENDENCY_FILES: [&str; 9] = [
     "Pipfile",
 ];
 
+/// Returns the first library that is named in the words of a command or of a setting's name.
 pub(in crate::manifest) fn named_by(words: &[String]) -> Option<&'static JobLibrary> {
-    let has = |known: &&str| match known.split_once(' ') {
-        Some((first, second)) => words.windows(2).any(|pair| pair == [first, second]),
-        None => words.iter().any(|word| word == known),
-    };
-    ALL.iter().find(|library| library.words.iter().any(has))
+    ALL.iter().find(|library| library.keywords.iter().any(|keyword| has_keyword(words, keyword)))
 }
 
-/// The first one that a dependency file in this folder names. A file that cannot be read shows
-/// nothing.
+fn has_keyword(words: &[String], keyword: &str) -> bool {
+    match keyword.split_once(' ') {
+        Some((first, second)) => words.windows(2).any(|pair| pair == [first, second]),
+        None => words.iter().any(|word| word == keyword),
+    }
+}
+
+/// Returns the first library that a dependency file in this folder lists, with the place of that
+/// line. Files that cannot be read are skipped.
 pub(in crate::manifest) fn in_folder(
     folder: &Path,
     trust: &Trust,
 ) -> Option<(&'static JobLibrary, Place)> {
-    let paths = DEPENDENCY_FILES.iter().map(|name| files::normal(&folder.join(name)));
-    paths.filter(|path| trust.is_inside(path)).find_map(|path| {
-        let (library, line) = in_text(&files::read_text(&path, trust.root()).ok()?)?;
-        Some((library, Place { line, ..Place::of_file(path) }))
-    })
+    for name in DEPENDENCY_FILES {
+        let path = files::normal(&folder.join(name));
+        if !trust.is_inside(&path) {
+            continue;
+        }
+
+        let Ok(text) = files::read_text(&path, trust.root()) else { continue };
+        if let Some((library, line)) = find_in_text(&text) {
+            return Some((library, Place { line, ..Place::of_file(path) }));
+        }
+    }
+    None
 }
 
-fn in_text(text: &str) -> Option<(&'static JobLibrary, u64)> {
+/// Returns the first library that the text of a dependency file lists, with its line number.
+fn find_in_text(text: &str) -> Option<(&'static JobLibrary, u64)> {
     let json = serde_json::from_str::<Value>(text).ok();
-    let is_needed = |name: &String| {
-        json.as_ref().is_none_or(|json| {
-            ["dependencies", "require"].iter().any(|key| !json[key][name].is_null())
-        })
-    };
-    text.lines().zip(1..).filter(|(line, _)| !line.ends_with("// indirect")).find_map(
-        |(line, number)| {
-            let code =
-                line.split('#').next().unwrap_or_default().trim().trim_start_matches("require ");
-            let mut names = code.split(['"', '\'']).filter_map(package).filter(is_needed);
-            names.find_map(|name| {
-                Some((
-                    ALL.iter().find(|library| library.packages.contains(&name.as_str()))?,
-                    number,
-                ))
-            })
-        },
-    )
+    for (line, number) in text.lines().zip(1..) {
+        for package in packages_in_line(line) {
+            let is_needed = json.as_ref().is_none_or(|json| is_runtime_dependency(json, &package));
+            if is_needed && let Some(library) = library_for_package(&package) {
+                return Some((library, number));
+            }
+        }
+    }
+    None
 }
 
-/// The name in `celery[redis]>=5` or `example.org/module v1.0`; `None` for prose.
-fn package(text: &str) -> Option<String> {
-    let rest = text.trim_start_matches(|letter: char| {
+fn library_for_package(package: &str) -> Option<&'static JobLibrary> {
+    ALL.iter().find(|library| library.packages.contains(&package))
+}
+
+/// Whether a `package.json` or `composer.json` needs the package other than for development.
+fn is_runtime_dependency(json: &Value, package: &str) -> bool {
+    ["dependencies", "require"].iter().any(|section| !json[section][package].is_null())
+}
+
+/// Returns the words of a line that may be package names. Comments and Go's indirect dependencies
+/// are left out.
+fn packages_in_line(line: &str) -> Vec<String> {
+    if line.ends_with("// indirect") {
+        return Vec::new();
+    }
+
+    let without_comment = line.split('#').next().unwrap_or_default();
+    let code = without_comment.trim().trim_start_matches("require ");
+    code.split(['"', '\'']).filter_map(package_name).collect()
+}
+
+/// Returns the normalised name in `celery[redis]>=5` or `example.org/module v1.0`. Returns `None`
+/// for prose, where another word follows instead of a version.
+fn package_name(text: &str) -> Option<String> {
+    let after_name = text.trim_start_matches(|letter: char| {
         letter.is_ascii_alphanumeric() || "@/._-".contains(letter)
     });
-    let is_prose = rest.trim_start().trim_start_matches('v').starts_with(char::is_alphabetic);
-    (!is_prose).then(|| text[..text.len() - rest.len()].to_lowercase().replace('_', "-"))
+    let is_prose = after_name.trim_start().trim_start_matches('v').starts_with(char::is_alphabetic);
+    if is_prose {
+        return None;
+    }
+
+    let name = &text[..text.len() - after_name.len()];
+    Some(name.to_lowercase().replace('_', "-"))
 }
 
 #[cfg(test)]
@@ -149,7 +188,7 @@ mod tests {
     #[case("description = \"celery recipes\"", None)]
     #[case("{\"name\": \"bull\", \"devDependencies\": {\"bullmq\": \"5\"}}", None)]
     fn a_dependency_is_found(#[case] text: &str, #[case] expected: Option<(&str, u64)>) {
-        assert_eq!(in_text(text).map(|(library, line)| (library.name, line)), expected);
+        assert_eq!(find_in_text(text).map(|(library, line)| (library.name, line)), expected);
     }
 
     proptest! {
@@ -157,7 +196,7 @@ mod tests {
 
         #[test]
         fn other_lines_do_not_hide_it(other in "[aé \"'#={}\\[]{0,20}") {
-            prop_assert_eq!(in_text(&format!("{other}\nrq==1\n{other}")).map(|(_, line)| line), Some(2));
+            prop_assert_eq!(find_in_text(&format!("{other}\nrq==1\n{other}")).map(|(_, line)| line), Some(2));
         }
     }
 }

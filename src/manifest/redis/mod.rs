@@ -1,5 +1,5 @@
-//! Finds the Redis in a set of objects: who is who, which objects it needs, and stand-ins for what
-//! the files lack.
+//! Finds the Redis in a set of objects: the role of each container, the objects that Redis needs,
+//! and stand-ins for the objects that the files lack.
 
 mod apply_namespace;
 mod beside;

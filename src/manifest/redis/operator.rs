@@ -1,5 +1,7 @@
-//! An operator among manifests: the objects that install it, what its resource needs, and the
-//! objects that it makes.
+//! Supports a Redis that an operator creates from a custom resource.
+//!
+//! It finds the manifests that install the operator and those that the resource needs. It also
+//! turns the live objects that the operator has created back into manifests.
 
 use crate::manifest::{
     Index, ManifestSet, Object, ObjectKey, Roles, Workload,
@@ -8,155 +10,198 @@ use crate::manifest::{
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// The annotation of an object that an operator makes, with `KIND/NAME` of its resource. Such an
-/// object is awaited, not applied.
+/// The annotation that marks an object as created by an operator. It holds `KIND/NAME` of the
+/// custom resource. Such an object is awaited, not applied.
 const MADE_FOR: &str = "/metadata/annotations/redis-conformance.io~1made-for";
 pub(crate) const CRD: &str = "CustomResourceDefinition";
 
+/// The kinds that a workload or custom resource may refer to by name.
+const REFERENCED_KINDS: [&str; 4] =
+    ["Secret", "ConfigMap", "PersistentVolumeClaim", "ServiceAccount"];
+
+const REDIS_PORT: u16 = 6379;
+
 impl Object {
-    /// The resource for which an operator makes this object.
+    /// Returns the custom resource for which an operator creates this object.
     pub(crate) fn made_for(&self) -> Option<ObjectKey> {
         let (kind, name) = self.str_at(MADE_FOR)?.split_once('/')?;
         Some(ObjectKey { kind: kind.into(), namespace: self.namespace().into(), name: name.into() })
     }
 
+    /// Whether this object is a CustomResourceDefinition in the resource's API group.
     pub(crate) fn defines(&self, resource: &Self) -> bool {
         self.kind() == CRD && self.str_at("/spec/group") == Some(resource.group())
     }
 }
 
-/// The Secrets, ConfigMaps, claims and accounts that an object names anywhere. The fields of a
-/// custom resource are not known.
+/// Returns the Secrets, ConfigMaps, claims and ServiceAccounts whose name is anywhere in the spec
+/// of an object. Any string counts, because the fields of a custom resource are not known.
 pub(crate) fn named_by<'o>(
     object: &'o Object,
-    all: &'o [Object],
+    objects: &'o [Object],
 ) -> impl Iterator<Item = &'o Object> {
     let mut names = Vec::new();
     json::every_text(&object.json["spec"], &mut names);
-    all.iter().filter(move |other| {
-        ["Secret", "ConfigMap", "PersistentVolumeClaim", "ServiceAccount"].contains(&other.kind())
+    objects.iter().filter(move |other| {
+        REFERENCED_KINDS.contains(&other.kind())
             && other.namespace() == object.namespace()
             && names.contains(&other.name())
     })
 }
 
-/// The objects that install the operator of a resource: the definitions of its group, the workloads
-/// that may read them, and their rights.
-pub(crate) fn installation(resource: &Object, all: &[Object]) -> Vec<Object> {
-    let bindings = |workload: &Workload<'_>| {
-        let account = workload
-            .object
-            .str_at(&format!("{}/serviceAccountName", workload.pod_spec()))
-            .unwrap_or("default");
-        let binds = |binding: &&Object| {
-            json::list(&binding.json, "/subjects").iter().any(|subject| subject["name"] == account)
-        };
-        all.iter()
-            .filter(|object| object.kind().ends_with("RoleBinding"))
-            .filter(binds)
-            .collect::<Vec<_>>()
-    };
-    let role = |binding: &&Object| {
-        all.iter().find(|role| {
-            role.kind() == text(&binding.json, "/roleRef/kind")
-                && role.name() == text(&binding.json, "/roleRef/name")
-        })
-    };
-    let names_group = |role: &Object| {
-        json::list(&role.json, "/rules")
-            .iter()
-            .flat_map(|rule| json::list(rule, "/apiGroups"))
-            .any(|group| group == resource.group())
-    };
-    let mut workloads: Vec<Workload<'_>> =
-        all.iter().filter_map(Workload::of).filter(Workload::lasts).collect();
-    workloads.retain(|workload| !bindings(workload).is_empty());
-    let serves =
-        |workload: &Workload<'_>| bindings(workload).iter().filter_map(role).any(names_group);
-    // One that may do everything names no group.
-    if !matches!(&workloads[..], [sole] if sole.object.name().contains("operator")) {
-        workloads.retain(serves);
-    }
-    let mut found: Vec<&Object> = all.iter().filter(|object| object.defines(resource)).collect();
+/// Returns the objects that install the operator of a resource: the definitions of its API group,
+/// the operator's workloads, and the objects and permissions that those need.
+pub(crate) fn installation(resource: &Object, objects: &[Object]) -> Vec<Object> {
+    let workloads = operator_workloads(resource, objects);
+
+    let mut parts: Vec<&Object> =
+        objects.iter().filter(|object| object.defines(resource)).collect();
     for workload in &workloads {
-        found.extend(
-            named_by(workload.object, all)
-                .chain(bindings(workload).iter().filter_map(role))
-                .chain(bindings(workload)),
-        );
+        parts.extend(named_by(workload.object, objects));
+        parts.extend(bound_roles(workload, objects));
+        parts.extend(role_bindings(workload, objects));
     }
-    found.extend(workloads.iter().map(|workload| workload.object));
+    parts.extend(workloads.iter().map(|workload| workload.object));
+
     let mut seen = BTreeSet::new();
-    found.into_iter().filter(|object| seen.insert(object.key())).cloned().collect()
+    parts.into_iter().filter(|object| seen.insert(object.key())).cloned().collect()
 }
 
-/// The live objects that a resource owns, as manifests at its line.
-pub(crate) fn export(resource: &Object, live: &[Value]) -> Vec<Object> {
-    let is_owned = |object: &&Value| {
-        json::list(object, "/metadata/ownerReferences")
-            .iter()
-            .any(|owner| owner["kind"] == resource.kind() && owner["name"] == resource.name())
-            && object["metadata"]["namespace"] == resource.namespace()
-    };
-    let manifest = |live: &Value| {
-        let mut json = live.clone();
-        json["metadata"] = json!({ "name": live["metadata"]["name"], "namespace": resource.namespace(), "labels": json::labels(live) });
-        pointer::set(
-            &mut json,
-            MADE_FOR,
-            format!("{}/{}", resource.kind(), resource.name()).into(),
-        );
-        for at in ["/status", "/spec/clusterIPs", "/spec/volumeName"]
-            .into_iter()
-            .chain((live["spec"]["clusterIP"] != "None").then_some("/spec/clusterIP"))
-        {
-            pointer::remove(&mut json, at);
-        }
-        let place = resource.place_of("/kind");
-        Object { json, places: [(String::new(), place.clone())].into(), place }
-    };
-    let mut set = ManifestSet {
-        objects: live.iter().filter(is_owned).map(manifest).collect(),
-        remarks: Vec::new(),
-    };
-    // The operator moves other labels from pod to pod. The live Service says which pods it leads
-    // to.
-    let labels: Vec<_> = set.workloads().flat_map(|workload| workload.labels().clone()).collect();
-    for service in set.objects.iter_mut().filter(|object| object.kind() == "Service") {
-        if let Some(selector) =
-            service.json.pointer_mut("/spec/selector").and_then(Value::as_object_mut)
-        {
-            selector.retain(|key, value| {
-                labels.iter().any(|label| (&label.0, &label.1) == (key, &*value))
-            });
+/// Returns the long-running workloads that have permissions for the resource's API group.
+fn operator_workloads<'o>(resource: &Object, objects: &'o [Object]) -> Vec<Workload<'o>> {
+    let mut workloads: Vec<Workload<'o>> =
+        objects.iter().filter_map(Workload::of).filter(Workload::lasts).collect();
+    workloads.retain(|workload| !role_bindings(workload, objects).is_empty());
+
+    // An operator that may do everything names no API group in its roles.
+    let is_sole_operator =
+        matches!(&workloads[..], [sole] if sole.object.name().contains("operator"));
+    if !is_sole_operator {
+        workloads.retain(|workload| has_rule_for_group(workload, resource.group(), objects));
+    }
+    workloads
+}
+
+/// Whether a role of the workload has a rule that names this API group.
+fn has_rule_for_group(workload: &Workload<'_>, group: &str, objects: &[Object]) -> bool {
+    bound_roles(workload, objects)
+        .into_iter()
+        .flat_map(|role| json::list(&role.json, "/rules"))
+        .flat_map(|rule| json::list(rule, "/apiGroups"))
+        .any(|listed| listed == group)
+}
+
+/// Returns the RoleBindings and ClusterRoleBindings of the workload's ServiceAccount.
+fn role_bindings<'o>(workload: &Workload<'_>, objects: &'o [Object]) -> Vec<&'o Object> {
+    let account_at = format!("{}/serviceAccountName", workload.pod_spec());
+    let account = workload.object.str_at(&account_at).unwrap_or("default");
+    objects
+        .iter()
+        .filter(|object| object.kind().ends_with("RoleBinding") && has_subject(object, account))
+        .collect()
+}
+
+fn has_subject(binding: &Object, name: &str) -> bool {
+    json::list(&binding.json, "/subjects").iter().any(|subject| subject["name"] == name)
+}
+
+/// Returns the Roles and ClusterRoles that are bound to the workload's ServiceAccount.
+fn bound_roles<'o>(workload: &Workload<'_>, objects: &'o [Object]) -> Vec<&'o Object> {
+    let mut roles = Vec::new();
+    for binding in role_bindings(workload, objects) {
+        let kind = text(&binding.json, "/roleRef/kind");
+        let name = text(&binding.json, "/roleRef/name");
+        if let Some(role) = objects.iter().find(|role| role.kind() == kind && role.name() == name) {
+            roles.push(role);
         }
     }
-    name_unknown_servers(&mut set);
+    roles
+}
+
+/// Turns the live objects that a resource owns into manifests. Their place is the resource's line.
+pub(crate) fn export(resource: &Object, live_objects: &[Value]) -> Vec<Object> {
+    let objects = live_objects
+        .iter()
+        .filter(|live| is_owned_by(live, resource))
+        .map(|live| to_manifest(live, resource))
+        .collect();
+
+    let mut set = ManifestSet { objects, remarks: Vec::new() };
+    remove_moving_labels_from_selectors(&mut set);
+    mark_unknown_servers_as_redis(&mut set);
     set.objects
 }
 
-/// Lets a container on the port of Redis, such as Dragonfly, count as one. Its settings are read
-/// from the running server.
-fn name_unknown_servers(set: &mut ManifestSet) {
-    let known: Vec<ObjectKey> = Roles::of_index(&Index::of(set))
+fn is_owned_by(live: &Value, resource: &Object) -> bool {
+    let names_owner = json::list(live, "/metadata/ownerReferences")
+        .iter()
+        .any(|owner| owner["kind"] == resource.kind() && owner["name"] == resource.name());
+    names_owner && live["metadata"]["namespace"] == resource.namespace()
+}
+
+/// Copies a live object without the fields that the cluster has filled in.
+fn to_manifest(live: &Value, resource: &Object) -> Object {
+    let mut manifest = live.clone();
+    manifest["metadata"] = json!({
+        "name": live["metadata"]["name"],
+        "namespace": resource.namespace(),
+        "labels": json::labels(live),
+    });
+    let owner = format!("{}/{}", resource.kind(), resource.name());
+    pointer::set(&mut manifest, MADE_FOR, owner.into());
+
+    for at in ["/status", "/spec/clusterIPs", "/spec/volumeName"] {
+        pointer::remove(&mut manifest, at);
+    }
+    let is_headless = live["spec"]["clusterIP"] == "None";
+    if !is_headless {
+        pointer::remove(&mut manifest, "/spec/clusterIP");
+    }
+
+    let place = resource.place_of("/kind");
+    Object { json: manifest, places: [(String::new(), place.clone())].into(), place }
+}
+
+/// Reduces the selectors of Services to the labels that a pod template has.
+///
+/// The operator moves other labels, such as the role, from pod to pod. Only the live Service shows
+/// which pods those select.
+fn remove_moving_labels_from_selectors(set: &mut ManifestSet) {
+    let template_labels: Vec<(String, Value)> =
+        set.workloads().flat_map(|workload| workload.labels().clone()).collect();
+
+    for service in set.objects.iter_mut().filter(|object| object.kind() == "Service") {
+        if let Some(Value::Object(selector)) = service.json.pointer_mut("/spec/selector") {
+            selector.retain(|key, value| template_labels.contains(&(key.clone(), value.clone())));
+        }
+    }
+}
+
+/// Makes a container that listens on the port of Redis, such as Dragonfly, count as a Redis. Its
+/// settings are read from the running server.
+fn mark_unknown_servers_as_redis(set: &mut ManifestSet) {
+    let known_servers: Vec<ObjectKey> = Roles::of_index(&Index::of(set))
         .servers()
         .map(|server| server.id.workload.clone())
         .collect();
-    for object in set
-        .objects
-        .iter_mut()
-        .filter(|object| object.kind() == "StatefulSet" && !known.contains(&object.key()))
-    {
-        let servers = Workload::of(object).into_iter().flat_map(|workload| workload.containers());
-        let server = servers
-            .filter(|container| !container.init && container.ports().contains(&6379))
-            .map(|container| container.pointer)
-            .next();
-        if let Some(at) = server {
-            pointer::set(&mut object.json, &format!("{at}/command"), json!(["redis-server"]));
-            pointer::remove(&mut object.json, &format!("{at}/args"));
+
+    for object in &mut set.objects {
+        if object.kind() != "StatefulSet" || known_servers.contains(&object.key()) {
+            continue;
         }
+        let Some(at) = container_on_redis_port(object) else { continue };
+
+        pointer::set(&mut object.json, &format!("{at}/command"), json!(["redis-server"]));
+        pointer::remove(&mut object.json, &format!("{at}/args"));
     }
+}
+
+/// Returns the pointer to the first container, other than an init container, with that port.
+fn container_on_redis_port(object: &Object) -> Option<String> {
+    let mut containers = Workload::of(object)?.containers();
+    let server =
+        containers.find(|container| !container.init && container.ports().contains(&REDIS_PORT))?;
+    Some(server.pointer)
 }
 
 #[cfg(test)]

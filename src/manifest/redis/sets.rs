@@ -1,10 +1,10 @@
-//! Finds the Redis that replicate or shard with each other, and those of them that are configured
-//! alike.
+//! Groups Redis containers into sets that replicate or shard with each other, and finds the members
+//! of a set that are configured alike.
 
-use super::roles::{Command, Redis, Script, Server, Volume};
+use super::roles::{Command, Redis, Script, Server, Variable, Volume};
 use crate::{
     base::products,
-    manifest::{Index, Object, Roles, Workload, pointer},
+    manifest::{Container, Index, Object, Roles, Workload, pointer},
 };
 use serde_json::{Value, json};
 use std::mem::discriminant;
@@ -12,8 +12,9 @@ use std::mem::discriminant;
 /// A Cluster needs three masters, so a smaller workload is one part of a Cluster of several
 /// workloads.
 const SMALLEST_CLUSTER: u64 = 3;
+
 /// Settings that give each server its own address and files.
-const OWN_SETTINGS: [&str; 8] = [
+const PER_SERVER_SETTINGS: [&str; 8] = [
     "appendfilename",
     "cluster-port",
     "dbfilename",
@@ -23,10 +24,12 @@ const OWN_SETTINGS: [&str; 8] = [
     "port",
     "tls-port",
 ];
+
 /// Settings that a replica has and its master may lack.
 const REPLICA_SETTINGS: [&str; 5] =
     ["masterauth", "masteruser", "replica-priority", "replica-read-only", "replicaof"];
-/// Parts of the variables by which an image gives a server its role.
+
+/// Parts of the names of the variables by which an image gives a server its role.
 const ROLE_VARIABLES: [&str; 5] =
     ["_ANNOUNCE_", "_CLUSTER_CREATOR", "_CLUSTER_REPLICAS", "_MASTER_", "_REPLICATION_MODE"];
 
@@ -35,11 +38,17 @@ impl Command {
         self.is_given("cluster create")
     }
 
-    /// A variable may hold further options.
+    /// Whether the command certainly creates a Cluster without replicas.
     pub(crate) fn creates_only_masters(&self) -> bool {
-        self.is_given("cluster-replicas 0") || self.creates_cluster() && self.variables.is_empty()
+        if self.is_given("cluster-replicas 0") {
+            return true;
+        }
+
+        // A variable may hold further options.
+        self.creates_cluster() && self.variables.is_empty()
     }
 
+    /// Whether the command gives a Cluster replicas, at its creation or later.
     pub(crate) fn adds_replicas(&self) -> bool {
         let at_creation = self.is_given("cluster-replicas") && !self.is_given("cluster-replicas 0");
         at_creation
@@ -48,155 +57,183 @@ impl Command {
                 .any(|words| self.is_given(words))
     }
 
-    /// The hosts among its words that have the form `HOST:PORT`.
+    /// Returns the host of each word that has the form `HOST:PORT`.
     pub(crate) fn node_hosts(&self) -> Vec<&str> {
-        let pairs = self
-            .words
-            .iter()
-            .flat_map(|word| word.split_whitespace())
-            .filter_map(|word| word.rsplit_once(':'));
-        pairs.filter(|(_, port)| port.parse::<u16>().is_ok()).map(|(host, _)| host).collect()
+        let mut hosts = Vec::new();
+        for word in self.words.iter().flat_map(|word| word.split_whitespace()) {
+            if let Some((host, port)) = word.rsplit_once(':')
+                && port.parse::<u16>().is_ok()
+            {
+                hosts.push(host);
+            }
+        }
+        hosts
     }
 }
 
 impl Index<'_> {
-    /// The commands of all containers of a workload.
+    /// Returns the commands of all containers of a workload.
     pub(crate) fn commands(&self, workload: &Workload<'_>) -> Vec<Command> {
         workload.containers().flat_map(|container| Script::all_commands(self, &container)).collect()
     }
 }
 
 impl Roles {
-    /// The indices of the Redis of each set, a master before its replicas. A Redis is alone unless
-    /// the manifests show its peers.
+    /// Returns each set as a list of positions in `self.redis`, with a master before its replicas.
+    /// A Redis is a set of its own unless the manifests show its peers.
     pub(crate) fn sets(&self, index: &Index<'_>) -> Vec<Vec<usize>> {
-        let mut creations = Vec::new();
+        let mut create_commands = Vec::new();
         if self.redis.iter().any(Redis::is_cluster) {
-            creations.extend(
-                index
-                    .all
-                    .workloads()
-                    .flat_map(|workload| index.commands(&workload))
-                    .filter(Command::creates_cluster),
-            );
-        }
-
-        let mut sets = vec![Vec::new(); self.redis.len()];
-        for (own, redis) in self.redis.iter().enumerate() {
-            let first = if redis.is_cluster() {
-                self.first_node(redis, &creations)
-            } else {
-                self.top_master(own)
-            };
-            match first {
-                Some(first) if first != own && redis.server.replicas != Some(0) => {
-                    sets[first].push(own);
-                }
-                _ => sets[own].insert(0, own),
+            for workload in index.all.workloads() {
+                let commands = index.commands(&workload);
+                create_commands.extend(commands.into_iter().filter(Command::creates_cluster));
             }
         }
+
+        // Each set is collected at the position of its first member.
+        let mut sets = vec![Vec::new(); self.redis.len()];
+        for (position, redis) in self.redis.iter().enumerate() {
+            let first_member = if redis.is_cluster() {
+                self.first_cluster_node(redis, &create_commands)
+            } else {
+                self.top_master(position)
+            };
+            match first_member {
+                Some(first) if first != position && has_pods(redis) => sets[first].push(position),
+                _ => sets[position].insert(0, position),
+            }
+        }
+
         sets.retain(|set| !set.is_empty());
         sets
     }
 
-    /// The Redis that run in the namespace of this one, with their indices.
+    /// Returns every Redis that has pods in the namespace of `redis`, with its position.
     fn neighbours<'r>(&'r self, redis: &'r Redis) -> impl Iterator<Item = (usize, &'r Redis)> {
-        let running =
-            self.redis.iter().enumerate().filter(|(_, other)| other.server.replicas != Some(0));
-        running.filter(|(_, other)| {
-            other.server.id.workload.namespace == redis.server.id.workload.namespace
+        let namespace = &redis.server.id.workload.namespace;
+        self.redis.iter().enumerate().filter(move |(_, other)| {
+            has_pods(other) && other.server.id.workload.namespace == *namespace
         })
     }
 
-    /// The workloads whose fixed `replicaof` names a workload that has one too, each with that
-    /// workload.
+    /// Finds the replicas whose fixed `replicaof` names a workload that has a fixed `replicaof`
+    /// too. Returns the workload of each such replica, and the workload that it follows.
     pub(crate) fn chained_replicas(&self) -> Vec<(String, String)> {
-        let chain = |redis: &Redis| {
-            let followed = self.fixed_master(redis)?;
-            self.fixed_master(followed)?;
-            Some((redis.server.id.workload.to_string(), followed.server.id.workload.to_string()))
-        };
-        self.redis.iter().filter_map(chain).collect()
+        let mut chains = Vec::new();
+        for replica in &self.redis {
+            if let Some(followed) = self.fixed_master(replica)
+                && self.fixed_master(followed).is_some()
+            {
+                chains.push((
+                    replica.server.id.workload.to_string(),
+                    followed.server.id.workload.to_string(),
+                ));
+            }
+        }
+        chains
     }
 
-    /// The only Redis that its `replicaof` names, if that is of another workload.
+    /// Returns the Redis that the `replicaof` of `redis` names. `None` unless there is exactly one,
+    /// and it is in another workload.
     fn fixed_master<'r>(&'r self, redis: &'r Redis) -> Option<&'r Redis> {
         let host = redis.server.config.value("replicaof")?;
         let mut masters = self.neighbours(redis).filter(|(_, other)| other.server.is_behind(host));
         let (_, master) = masters.next()?;
-        (masters.next().is_none() && master.server.id.workload != redis.server.id.workload)
-            .then_some(master)
+
+        let is_ambiguous = masters.next().is_some();
+        if is_ambiguous || master.server.id.workload == redis.server.id.workload {
+            return None;
+        }
+        Some(master)
     }
 
-    /// The end of the chain of `replicaof`; `None` if a host leads to several Redis, or the chain
-    /// is a circle.
-    fn top_master(&self, mut own: usize) -> Option<usize> {
+    /// Follows the chain of `replicaof` from the Redis at `position`, and returns the position of
+    /// its end. `None` if a host leads to several Redis, or if the chain is a cycle.
+    fn top_master(&self, mut position: usize) -> Option<usize> {
         for _ in 0..self.redis.len() {
-            let redis = &self.redis[own];
+            let redis = &self.redis[position];
             let mut masters = self
                 .neighbours(redis)
                 .filter(|(_, other)| redis.server.names_as_master(&other.server));
-            match (masters.next(), masters.next()) {
-                (_, Some(_)) => return None,
-                (Some((master, _)), None) if master != own => own = master,
-                _ => return Some(own),
+
+            let Some((master, _)) = masters.next() else { return Some(position) };
+            if masters.next().is_some() {
+                return None;
             }
+            if master == position {
+                return Some(position);
+            }
+            position = master;
         }
         None
     }
 
-    /// The first node of the same Cluster.
-    fn first_node(&self, redis: &Redis, creations: &[Command]) -> Option<usize> {
+    /// Returns the position of the first node of the Cluster that `redis` belongs to. `None` if the
+    /// manifests show no peers.
+    fn first_cluster_node(&self, redis: &Redis, create_commands: &[Command]) -> Option<usize> {
         let nodes: Vec<(usize, &Redis)> =
             self.neighbours(redis).filter(|(_, other)| other.is_cluster()).collect();
-        let first_in = |command: &Command| {
-            nodes
-                .iter()
-                .find(|(_, node)| names_node(command, &node.server))
-                .map(|(index, _)| *index)
-        };
-        if creations.len() > 1 || creations.iter().any(|command| first_in(command).is_some()) {
-            return first_in(creations.iter().find(|command| names_node(command, &redis.server))?);
+
+        let commands_decide = create_commands.len() > 1
+            || create_commands.iter().any(|command| first_named_node(command, &nodes).is_some());
+        if commands_decide {
+            let command =
+                create_commands.iter().find(|command| names_node(command, &redis.server))?;
+            return first_named_node(command, &nodes);
         }
 
-        let is_part =
-            |node: &Redis| node.server.replicas.is_some_and(|pods| pods < SMALLEST_CLUSTER);
-        if !is_part(redis) {
+        if !is_too_small_for_cluster(redis) {
             return None;
         }
-        nodes.iter().find(|(_, node)| is_part(node)).map(|(index, _)| *index)
+        nodes.iter().find(|(_, node)| is_too_small_for_cluster(node)).map(|(position, _)| *position)
     }
+}
+
+fn has_pods(redis: &Redis) -> bool {
+    redis.server.replicas != Some(0)
+}
+
+fn is_too_small_for_cluster(node: &Redis) -> bool {
+    node.server.replicas.is_some_and(|pods| pods < SMALLEST_CLUSTER)
 }
 
 fn names_node(command: &Command, node: &Server) -> bool {
     command.node_hosts().into_iter().any(|host| node.is_behind(host))
 }
 
-impl Redis {
-    /// Whether it differs from another Redis of its set only in its name, its address and its role.
-    pub(crate) fn is_configured_like(&self, other: &Self, index: &Index<'_>) -> bool {
-        let (Some(own), Some(theirs)) = (self.configuration(index), other.configuration(index))
-        else {
-            return false;
-        };
-        let names: Vec<String> = [self, other]
-            .iter()
-            .flat_map(|redis| {
-                [redis.server.id.workload.name.clone(), redis.server.port.to_string()]
-            })
-            .collect();
+/// Returns the position of the first of `nodes` that the command names.
+fn first_named_node(command: &Command, nodes: &[(usize, &Redis)]) -> Option<usize> {
+    let (position, _) = nodes.iter().find(|(_, node)| names_node(command, &node.server))?;
+    Some(*position)
+}
 
-        let has_like_volume = match &self.data.volume {
+impl Redis {
+    /// Whether this Redis differs from another one of its set only in its name, address and role.
+    pub(crate) fn is_configured_like(&self, other: &Self, index: &Index<'_>) -> bool {
+        let Some(own_summary) = self.configuration_summary(index) else { return false };
+        let Some(other_summary) = other.configuration_summary(index) else { return false };
+
+        let ignored_words = [
+            self.server.id.workload.name.clone(),
+            self.server.port.to_string(),
+            other.server.id.workload.name.clone(),
+            other.server.port.to_string(),
+        ];
+        let has_similar_volume = match &self.data.volume {
             Volume::Claim { .. } | Volume::HostPath { .. } => {
                 discriminant(&self.data.volume) == discriminant(&other.data.volume)
             }
             volume => *volume == other.data.volume,
         };
-        has_like_volume && words_without(&own, &names) == words_without(&theirs, &names)
+
+        has_similar_volume
+            && words_without(&own_summary, &ignored_words)
+                == words_without(&other_summary, &ignored_words)
     }
 
-    /// All that decides what it keeps, and whether it starts again.
-    fn configuration(&self, index: &Index<'_>) -> Option<String> {
+    /// Returns a text to compare, with everything that decides which data this Redis keeps and
+    /// whether it restarts. `None` if the index does not have its container.
+    fn configuration_summary(&self, index: &Index<'_>) -> Option<String> {
         let id = &self.server.id;
         let object = index.get(&id.workload)?;
         let container =
@@ -204,24 +241,13 @@ impl Redis {
 
         let scripts = Script::up_to(index, &container);
         let parent = scripts.last().and_then(Script::parent_of_redis);
-        let commands = scripts.iter().flat_map(Script::at_start);
-        let commands = commands.filter(|command| {
-            !command.is_followed && !products::is_redis_with(command.program(), "-server")
-        });
-        let commands: Vec<&[String]> = commands.map(|command| command.words.as_slice()).collect();
+        let commands = commands_besides_server(&scripts);
 
-        // Otherwise the settings show all that the variables do.
-        let mut variables = if self.unknown_settings().is_empty() {
-            Vec::new()
-        } else {
-            index.environment(&container)
-        };
-        variables
-            .retain(|variable| !ROLE_VARIABLES.iter().any(|part| variable.name.contains(part)));
+        let variables = self.common_variables(index, &container);
         let variables: Vec<_> =
             variables.iter().map(|variable| (&variable.name, &variable.value)).collect();
 
-        let claim = match &self.data.volume {
+        let claim_spec = match &self.data.volume {
             Volume::Claim { object: Some(key), .. } => {
                 index.get(key).and_then(|claim| claim.at("/spec"))
             }
@@ -230,49 +256,68 @@ impl Redis {
         let is_read_only =
             object.at(&self.data.mount).is_some_and(|mount| mount["readOnly"] == true);
         let restart = (object.restart(), object.has_data_in_container());
-        let mut all = json!([
+
+        let mut summary = json!([
             object.kind(),
             self.common_spec(object),
             self.common_settings(),
             commands,
             variables,
-            claim,
+            claim_spec,
             is_read_only,
             restart
         ]);
-        all.sort_all_objects();
-        Some(format!("{all} {parent:?}"))
+        summary.sort_all_objects();
+        Some(format!("{summary} {parent:?}"))
     }
 
+    /// Returns the variables to compare, without those that give the server its role.
+    fn common_variables(&self, index: &Index<'_>, container: &Container<'_>) -> Vec<Variable> {
+        // Known settings already show every effect of the variables.
+        if self.unknown_settings().is_empty() {
+            return Vec::new();
+        }
+
+        let mut variables = index.environment(container);
+        variables
+            .retain(|variable| !ROLE_VARIABLES.iter().any(|part| variable.name.contains(part)));
+        variables
+    }
+
+    /// Returns the name and values of each setting that the members of a set can have in common.
     fn common_settings(&self) -> Vec<(&str, &[String])> {
         let config = &self.server.config;
         let mut settings = Vec::new();
         for name in config.names() {
-            let is_own = OWN_SETTINGS.contains(&name) || name.contains("-announce-");
-            let is_of_role = REPLICA_SETTINGS.contains(&name) && !self.is_cluster();
+            let is_per_server = PER_SERVER_SETTINGS.contains(&name) || name.contains("-announce-");
+            let depends_on_role = REPLICA_SETTINGS.contains(&name) && !self.is_cluster();
             // A file without a folder is in the data directory.
             let is_file_name = name == "cluster-config-file"
                 && config.value(name).is_some_and(|file| !file.contains('/'));
-            if !is_own && !is_of_role && !is_file_name {
-                settings.extend(
-                    config.settings(name).iter().map(|setting| (name, setting.values.as_slice())),
-                );
+            if is_per_server || depends_on_role || is_file_name {
+                continue;
+            }
+
+            for setting in config.settings(name) {
+                settings.push((name, setting.values.as_slice()));
             }
         }
         settings
     }
 
-    /// The `spec` of its workload without names, and without the fields that the settings and the
-    /// volume stand for.
+    /// Returns the `spec` of the workload without names, and without the fields that are already
+    /// compared through the settings and the volume.
     fn common_spec(&self, object: &Object) -> Value {
         let mut json = object.json.clone();
         for field in ["args", "command", "env", "envFrom", "name", "ports", "volumeMounts"] {
             pointer::remove(&mut json, &format!("{}/{field}", self.server.id.pointer));
         }
-        // Docker leads clients to a container whatever its health.
+
+        // Docker routes clients to a container whatever its health.
         if object.is_of_compose() {
             pointer::remove(&mut json, &format!("{}/readinessProbe", self.server.id.pointer));
         }
+
         for field in [
             "replicas",
             "selector",
@@ -287,9 +332,21 @@ impl Redis {
     }
 }
 
-fn words_without<'t>(text: &'t str, names: &[String]) -> Vec<&'t str> {
+/// Returns the words of each command that the scripts run at the start. Leaves out the server
+/// itself, and calls of scripts whose own commands are listed.
+fn commands_besides_server(scripts: &[Script]) -> Vec<&[String]> {
+    scripts
+        .iter()
+        .flat_map(Script::at_start)
+        .filter(|command| !command.is_followed)
+        .filter(|command| !products::is_redis_with(command.program(), "-server"))
+        .map(|command| command.words.as_slice())
+        .collect()
+}
+
+fn words_without<'t>(text: &'t str, ignored_words: &[String]) -> Vec<&'t str> {
     let words = text.split(|letter: char| !letter.is_alphanumeric() && letter != '-');
-    words.filter(|word| !names.iter().any(|name| name == word)).collect()
+    words.filter(|word| !ignored_words.iter().any(|ignored| ignored == word)).collect()
 }
 
 #[cfg(test)]

@@ -1,9 +1,14 @@
-//! What the tag of an image tells without the image: data format, settings, bundled modules, and
-//! whether it was withdrawn.
+//! Derives facts about an image from its tag, without pulling it: its data format, settings,
+//! commands and bundled modules, and whether it was withdrawn.
 //!
-//! `docs/reference/versions.md` has the sources.
+//! A floating tag such as `7` stands for a range of versions. `docs/reference/versions.md` has the
+//! sources of the tables.
 
 use crate::manifest::{Family, ImageRef};
+use std::path::Path;
+
+/// A version without its patch number: `(7, 2)` is 7.2.
+type MajorMinor = (u32, u32);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Product {
@@ -11,22 +16,34 @@ enum Product {
     Valkey,
 }
 
-/// The versions of a product from one on, until the next row. The last row says nothing of later
-/// versions.
-struct Row {
+/// A row of [`VERSIONS`]. It covers the versions of a product from `since` until the next row. The
+/// last row of a product says nothing about later versions.
+struct VersionRow {
     product: Product,
-    since: (u32, u32),
-    /// The RDB version that it writes. It reads none that is higher.
+    since: MajorMinor,
+    /// The RDB version that these versions write. They cannot read a higher one.
     rdb: u32,
-    /// The settings that the row before does not have.
+    /// The settings that the previous row does not have, separated by spaces.
     new_settings: &'static str,
 }
 
-const fn row(product: Product, since: (u32, u32), rdb: u32, new_settings: &'static str) -> Row {
-    Row { product, since, rdb, new_settings }
+impl VersionRow {
+    fn reads_files_of(&self, writer: &Self) -> bool {
+        let shares_format = writer.product == self.product || writer.rdb <= LAST_COMMON_RDB;
+        shares_format && writer.rdb <= self.rdb
+    }
 }
 
-const VERSIONS: &[Row] = &[
+const fn row(
+    product: Product,
+    since: MajorMinor,
+    rdb: u32,
+    new_settings: &'static str,
+) -> VersionRow {
+    VersionRow { product, since, rdb, new_settings }
+}
+
+const VERSIONS: &[VersionRow] = &[
     row(Product::Redis, (5, 0), 9, ""),
     row(Product::Redis, (7, 0), 10, ""),
     row(
@@ -71,8 +88,9 @@ const VERSIONS: &[Row] = &[
     row(Product::Valkey, (9, 2), 81, ""),
     row(Product::Valkey, (10, 0), 82, ""),
 ];
-/// Settings that came with a version up to 7.0, which every stand-in may have.
-const EARLY_SETTINGS: &[((u32, u32), &str)] = &[
+
+/// The settings that each version up to 7.0 introduced. Every stand-in server may have them.
+const EARLY_SETTINGS: &[(MajorMinor, &str)] = &[
     (
         (6, 0),
         "aclfile acllog-max-len io-threads io-threads-do-reads lazyfree-lazy-user-del masteruser \
@@ -94,13 +112,15 @@ const EARLY_SETTINGS: &[((u32, u32), &str)] = &[
          zset-max-listpack-entries zset-max-listpack-value",
     ),
 ];
-/// The same for the options of `sentinel` lines.
-const SENTINEL_OPTIONS: &[((u32, u32), &str)] = &[
+
+/// The options of `sentinel` lines that each version up to 7.0 introduced.
+const SENTINEL_OPTIONS: &[(MajorMinor, &str)] = &[
     ((6, 2), "announce-hostnames resolve-hostnames sentinel-pass sentinel-user"),
     ((7, 0), "master-reboot-down-after-period"),
 ];
-/// The commands and subcommands that came with a version of Redis.
-const NEW_COMMANDS: &[((u32, u32), &str)] = &[
+
+/// The commands and subcommands that each version of Redis introduced.
+const NEW_COMMANDS: &[(MajorMinor, &str)] = &[
     ((6, 0), "ACL HELLO LPOS"),
     (
         (6, 2),
@@ -122,14 +142,6 @@ const NEW_COMMANDS: &[((u32, u32), &str)] = &[
     ((8, 2), "SLOT-STATS XACKDEL XDELEX"),
 ];
 
-/// The version with which a command came, if that is in the table.
-fn first_version_with(command: &str) -> Option<(u32, u32)> {
-    NEW_COMMANDS
-        .iter()
-        .find(|(_, names)| names.split(' ').any(|name| name == command))
-        .map(|(since, _)| *since)
-}
-
 /// The last RDB version that Redis and Valkey share.
 const LAST_COMMON_RDB: u32 = 11;
 
@@ -137,204 +149,255 @@ const LAST_COMMON_RDB: u32 = 11;
 /// [`MODULE_FOLDER`].
 const MODULES_SINCE: u32 = 8;
 const MODULE_FOLDER: &str = "/usr/local/lib/redis/modules";
-const MODULE_COMMANDS: [&str; 8] =
+const MODULE_COMMAND_PREFIXES: [&str; 8] =
     ["BF.", "CF.", "CMS.", "FT.", "JSON.", "TDIGEST.", "TOPK.", "TS."];
-/// Each with the prefixes of its settings.
-const MODULES: &[(&str, &[&str])] = &[
-    ("redisbloom.so", &["bf-", "cf-"]),
-    ("redisearch.so", &["search-"]),
-    ("redistimeseries.so", &["ts-"]),
-    ("rejson.so", &[]),
+
+/// A module that comes with the official Redis image.
+struct BundledModule {
+    file: &'static str,
+    setting_prefixes: &'static [&'static str],
+}
+
+const MODULES: &[BundledModule] = &[
+    BundledModule { file: "redisbloom.so", setting_prefixes: &["bf-", "cf-"] },
+    BundledModule { file: "redisearch.so", setting_prefixes: &["search-"] },
+    BundledModule { file: "redistimeseries.so", setting_prefixes: &["ts-"] },
+    BundledModule { file: "rejson.so", setting_prefixes: &[] },
 ];
 
 /// Owners on Docker Hub that keep only `latest`, each with the owner that has copies of the other
 /// tags.
 const WITHDRAWN: &[(&str, &str)] = &[("bitnami", "bitnamilegacy")];
 
-/// Whether one image reads the data files of another.
+/// Whether one image can read the data files of another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Readable {
     Yes,
-    /// `is_certain` is false if an earlier version behind the old tag wrote files that it reads.
     No {
+        /// The RDB version that cannot be read.
         rdb: u32,
+        /// False if the old tag may also stand for an earlier version, whose files can be read.
         is_certain: bool,
     },
 }
 
 impl ImageRef {
-    /// The settings that came after Redis 7.0, each with the first version that is known to have
-    /// it.
-    pub(crate) fn later_settings() -> impl Iterator<Item = (&'static str, (u32, u32))> {
+    /// Returns the settings that came after Redis 7.0, each with the first version that is known to
+    /// have it.
+    pub(crate) fn later_settings() -> impl Iterator<Item = (&'static str, MajorMinor)> {
         VERSIONS
             .iter()
             .flat_map(|row| row.new_settings.split_whitespace().map(|name| (name, row.since)))
     }
 
-    /// The oldest and the newest version that the tag may stand for. `7` is any 7.x, and `latest`
-    /// any version.
-    pub(crate) fn versions(&self) -> [(u32, u32); 2] {
-        let version = self.tag.as_deref().and_then(|tag| tag.split('-').next()).unwrap_or_default();
-        let mut numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
-        let (major, minor) = (numbers.next(), numbers.next());
-        [0, u32::MAX].map(|any| (major.unwrap_or(any), minor.unwrap_or(any)))
+    /// Returns the oldest and the newest version that the tag may stand for. `7` is any 7.x, and
+    /// `latest` is any version.
+    pub(crate) fn versions(&self) -> [MajorMinor; 2] {
+        let mut numbers =
+            self.version_in_tag().split('.').map_while(|number| number.parse::<u32>().ok());
+        let major = numbers.next();
+        let minor = numbers.next();
+
+        let oldest = (major.unwrap_or(0), minor.unwrap_or(0));
+        let newest = (major.unwrap_or(u32::MAX), minor.unwrap_or(u32::MAX));
+        [oldest, newest]
     }
 
-    /// The rows up to this version; none for an unknown image, or a digest without a version.
-    fn rows(&self, version: (u32, u32)) -> impl DoubleEndedIterator<Item = &'static Row> {
-        let is_known = self.family().is_some_and(|family| {
-            self.major().is_some() || self.digest.is_none() && family != Family::Stack
-        });
+    fn newest_version(&self) -> MajorMinor {
+        let [_, newest] = self.versions();
+        newest
+    }
+
+    /// Returns the tag up to its first dash: `7.2` of `7.2-alpine`. Empty if there is no tag.
+    fn version_in_tag(&self) -> &str {
+        self.tag.as_deref().and_then(|tag| tag.split('-').next()).unwrap_or_default()
+    }
+
+    /// Returns the rows of the image's product up to `version`. There are none for an unknown
+    /// image, or for a digest without a version.
+    fn rows_up_to(
+        &self,
+        version: MajorMinor,
+    ) -> impl DoubleEndedIterator<Item = &'static VersionRow> {
+        let is_known = match self.family() {
+            None => false,
+            Some(Family::Stack) => self.major().is_some(),
+            Some(_) => self.major().is_some() || self.digest.is_none(),
+        };
         let product =
             if self.base().starts_with("valkey") { Product::Valkey } else { Product::Redis };
+
         VERSIONS
             .iter()
             .filter(move |row| is_known && row.product == product && row.since <= version)
     }
 
-    /// Whether it reads the files of `old` with its default settings; `None` if the tags do not
-    /// tell.
-    pub(crate) fn reads_files_of(&self, old: &Self) -> Option<Readable> {
-        let is_beyond = |image: &Self, version| {
-            image.rows((u32::MAX, 0)).next_back().is_some_and(|last| last.since < version)
-        };
-        if is_beyond(self, self.versions()[0]) || is_beyond(old, old.versions()[0]) {
-            return None;
-        }
-        // A floating tag may stand for a version that the table lacks.
-        let may_be_newer =
-            is_beyond(old, old.versions()[1]) && old.versions()[1] > self.versions()[1];
-        let reader = self.rows(self.versions()[1]).next_back()?;
-        let reads = |writer: &Row| {
-            writer.rdb <= reader.rdb
-                && (writer.product == reader.product || writer.rdb <= LAST_COMMON_RDB)
-        };
-        let [oldest, newest] = old.versions().map(|version| old.rows(version).next_back());
-        Some(match (oldest, newest?) {
-            (_, newest) if reads(newest) => return (!may_be_newer).then_some(Readable::Yes),
-            (Some(oldest), _) if !reads(oldest) => {
-                Readable::No { rdb: oldest.rdb, is_certain: true }
-            }
-            (_, newest) => Readable::No { rdb: newest.rdb, is_certain: false },
-        })
+    /// Whether `version` is later than the last row of the image's product.
+    fn is_after_last_row(&self, version: MajorMinor) -> bool {
+        self.rows_up_to((u32::MAX, 0)).next_back().is_some_and(|last| last.since < version)
     }
 
-    fn modules(&self) -> &'static [(&'static str, &'static [&'static str])] {
-        let newest = self.versions()[1];
-        if self.family() == Some(Family::Redis)
-            && newest.0 >= MODULES_SINCE
-            && self.rows(newest).next().is_some()
-        {
-            MODULES
-        } else {
-            &[]
+    /// Whether this image, with its default settings, reads the data files of `old`. `None` if the
+    /// tags do not show that.
+    pub(crate) fn reads_files_of(&self, old: &Self) -> Option<Readable> {
+        let [oldest_reader, newest_reader] = self.versions();
+        let [oldest_writer, newest_writer] = old.versions();
+        if self.is_after_last_row(oldest_reader) || old.is_after_last_row(oldest_writer) {
+            return None;
         }
+
+        let reader_row = self.rows_up_to(newest_reader).next_back()?;
+        let newest_writer_row = old.rows_up_to(newest_writer).next_back()?;
+        if reader_row.reads_files_of(newest_writer_row) {
+            // A floating tag may stand for a version that the table lacks.
+            let writer_may_be_newer =
+                old.is_after_last_row(newest_writer) && newest_writer > newest_reader;
+            return if writer_may_be_newer { None } else { Some(Readable::Yes) };
+        }
+
+        if let Some(oldest_writer_row) = old.rows_up_to(oldest_writer).next_back()
+            && !reader_row.reads_files_of(oldest_writer_row)
+        {
+            return Some(Readable::No { rdb: oldest_writer_row.rdb, is_certain: true });
+        }
+        Some(Readable::No { rdb: newest_writer_row.rdb, is_certain: false })
+    }
+
+    fn bundled_modules(&self) -> &'static [BundledModule] {
+        let newest @ (newest_major, _) = self.newest_version();
+        let is_recent_redis = self.family() == Some(Family::Redis) && newest_major >= MODULES_SINCE;
+        let is_in_table = self.rows_up_to(newest).next().is_some();
+        if is_recent_redis && is_in_table { MODULES } else { &[] }
     }
 
     pub(crate) fn has_modules(&self) -> bool {
-        !self.modules().is_empty()
+        !self.bundled_modules().is_empty()
     }
 
     pub(crate) fn is_alpine(&self) -> bool {
         self.tag.as_deref().is_some_and(|tag| tag.contains("alpine"))
     }
 
-    /// Whether it declares `/data` as a volume; `None` if that depends on when it was built.
+    /// Whether the image declares `/data` as a volume. `None` if that is not known, or depends on
+    /// when the image was built.
     pub(crate) fn declares_data_volume(&self) -> Option<bool> {
-        let newest = self.versions()[1];
-        let is_rebuilt = self.digest.is_none()
-            && self.tag.as_deref().is_none_or(|tag| {
-                tag.split('-').take(1).all(|version| version.matches('.').count() < 2)
-            });
-        match self.family()? {
-            _ if self.digest.is_some() && self.major().is_none() => None,
-            Family::Redis if newest.0 < 8 => Some(true),
-            Family::Redis if self.versions()[0] > (8, 2) || is_rebuilt && newest > (8, 2) => {
-                Some(false)
-            }
-            Family::Valkey if newest.0 >= 9 || is_rebuilt => Some(false),
+        let family = self.family()?;
+        if self.digest.is_some() && self.major().is_none() {
+            return None;
+        }
+
+        let [oldest, newest] = self.versions();
+        let (newest_major, _) = newest;
+        let has_patch_number = self.version_in_tag().matches('.').count() >= 2;
+        let is_rebuilt = self.digest.is_none() && !has_patch_number;
+        match family {
+            Family::Redis if newest_major < 8 => Some(true),
+            Family::Redis if oldest > (8, 2) || (is_rebuilt && newest > (8, 2)) => Some(false),
+            Family::Valkey if newest_major >= 9 || is_rebuilt => Some(false),
             _ => None,
         }
     }
 
-    /// Whether it may have a command that a plain Redis 7.0 lacks. `is_known` says that some Redis
-    /// has one of this name.
+    /// Whether the image may have a command that a plain Redis 7.0 lacks. `is_known` says that some
+    /// Redis has a command of this name.
     pub(crate) fn may_add_command(&self, name: &str, is_known: bool) -> bool {
-        let newest = self.versions()[1];
-        let last_in_table = if self.family() == Some(Family::Valkey) { (7, 2) } else { (8, 2) };
-        match first_version_with(name) {
-            _ if name.contains('.') => {
-                self.has_modules() && MODULE_COMMANDS.iter().any(|prefix| name.starts_with(prefix))
-            }
-            Some(since) => since > (7, 0) && since <= newest,
-            None => {
-                !is_known
-                    && newest > last_in_table
-                    && name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '-')
-            }
+        if name.contains('.') {
+            return self.has_modules()
+                && MODULE_COMMAND_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         }
+
+        let newest = self.newest_version();
+        if let Some(since) = first_version_with(name) {
+            return since > (7, 0) && since <= newest;
+        }
+
+        // A version that is later than the table may have commands that the table does not list.
+        let last_in_table = if self.family() == Some(Family::Valkey) { (7, 2) } else { (8, 2) };
+        let looks_like_command =
+            name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '-');
+        !is_known && newest > last_in_table && looks_like_command
     }
 
     /// Whether the command came after every version that the tag may stand for.
     pub(crate) fn lacks_command(&self, name: &str) -> bool {
-        first_version_with(name).is_some_and(|since| since > self.versions()[1])
+        first_version_with(name).is_some_and(|since| since > self.newest_version())
     }
 
-    /// Whether it is an official Redis, and the setting came after every version that its tag may
-    /// stand for.
+    /// Whether the image is the official Redis, and the setting came after every version that the
+    /// tag may stand for.
     pub(crate) fn lacks_setting(&self, name: &str) -> bool {
-        let newest = self.versions()[1];
-        let has_it = |names: &str| names.split_whitespace().any(|new| new == name);
-        let is_early = EARLY_SETTINGS
+        if self.family() != Some(Family::Redis) {
+            return false;
+        }
+
+        let newest = self.newest_version();
+        let lacks_early_setting = EARLY_SETTINGS
             .iter()
             .chain(SENTINEL_OPTIONS)
-            .any(|(since, names)| has_it(names) && newest < *since);
-        // A version between two rows may have a setting of the later one.
-        let is_late =
-            VERSIONS.windows(2).any(|rows| has_it(rows[1].new_settings) && newest <= rows[0].since);
-        self.family() == Some(Family::Redis) && (is_early || is_late)
+            .any(|(since, names)| is_listed(name, names) && newest < *since);
+
+        // A version between two rows may have a setting of the later row.
+        let mut consecutive_rows = VERSIONS.iter().zip(&VERSIONS[1..]);
+        let lacks_later_setting = consecutive_rows
+            .any(|(previous, row)| is_listed(name, row.new_settings) && newest <= previous.since);
+
+        lacks_early_setting || lacks_later_setting
     }
 
-    /// Whether it may have a setting that a plain Redis 7.0 lacks.
+    /// Whether the image may have this setting, which a plain Redis 7.0 lacks.
     pub(crate) fn may_add_setting(&self, name: &str) -> bool {
         self.adds_setting(name)
-            || self
-                .rows(self.versions()[1])
-                .any(|row| row.new_settings.split_whitespace().any(|new| new == name))
+            || self.rows_up_to(self.newest_version()).any(|row| is_listed(name, row.new_settings))
     }
 
-    /// Whether its entry point loads the module at this path.
+    /// Whether the image's entry point loads the module at this path.
     pub(crate) fn loads_module(&self, path: &str) -> bool {
-        self.modules().iter().any(|(file, _)| {
-            std::path::Path::new(MODULE_FOLDER).join(file) == std::path::Path::new(path)
-        })
+        self.bundled_modules()
+            .iter()
+            .any(|module| Path::new(MODULE_FOLDER).join(module.file) == Path::new(path))
     }
 
-    /// Whether it has a setting that a plain Redis of an earlier version behind the same tag
-    /// refuses.
+    /// Whether the image has this setting, although a plain Redis of an earlier version behind the
+    /// same tag refuses it.
     pub(crate) fn adds_setting(&self, name: &str) -> bool {
         let [oldest, newest] = self.versions();
-        self.rows(newest)
-            .any(|row| row.since > oldest && row.new_settings.split(' ').any(|new| new == name))
-            || self
-                .modules()
-                .iter()
-                .flat_map(|(_, prefixes)| *prefixes)
-                .any(|prefix| name.starts_with(prefix))
+        let came_after_oldest = self
+            .rows_up_to(newest)
+            .any(|row| row.since > oldest && row.new_settings.split(' ').any(|new| new == name));
+        if came_after_oldest {
+            return true;
+        }
+
+        self.bundled_modules()
+            .iter()
+            .flat_map(|module| module.setting_prefixes)
+            .any(|prefix| name.starts_with(prefix))
     }
 
-    /// The copy of an image whose tag was withdrawn. A mirror may still have the tag, and a digest
-    /// needs none.
+    /// Returns the copy of the image if its tag was withdrawn, and `None` otherwise.
     pub(crate) fn withdrawn_to(&self) -> Option<Self> {
-        let is_on_hub = ["docker.io", "registry-1.docker.io", "registry.hub.docker.com"]
+        // A mirror may still have the tag, and a digest needs no tag.
+        let is_on_docker_hub = ["docker.io", "registry-1.docker.io", "registry.hub.docker.com"]
             .contains(&self.registry.as_str());
-        let (owner, name) = self
-            .repository
-            .split_once('/')
-            .filter(|_| is_on_hub && self.digest.is_none() && self.major().is_some())?;
-        let (_, copies) = WITHDRAWN.iter().find(|(known, _)| *known == owner)?;
-        Some(Self { repository: format!("{copies}/{name}"), ..self.clone() })
+        let is_pulled_by_version_tag = self.digest.is_none() && self.major().is_some();
+        if !is_on_docker_hub || !is_pulled_by_version_tag {
+            return None;
+        }
+
+        let (owner, name) = self.repository.split_once('/')?;
+        let (_, new_owner) = WITHDRAWN.iter().find(|(old_owner, _)| *old_owner == owner)?;
+        Some(Self { repository: format!("{new_owner}/{name}"), ..self.clone() })
     }
+}
+
+/// Returns the version that introduced a command, or `None` if [`NEW_COMMANDS`] does not list it.
+fn first_version_with(command: &str) -> Option<MajorMinor> {
+    NEW_COMMANDS.iter().find(|(_, names)| is_listed(command, names)).map(|(since, _)| *since)
+}
+
+/// Whether `name` is one of the space-separated `names`.
+fn is_listed(name: &str, names: &str) -> bool {
+    names.split_whitespace().any(|listed| listed == name)
 }
 
 #[cfg(test)]
@@ -400,7 +463,7 @@ mod tests {
     fn the_manual_has_each_data_format() {
         let page = std::fs::read_to_string("docs/reference/versions.md").expect("the page");
         for rows in VERSIONS.chunk_by(|one, next| one.rdb == next.rdb) {
-            let Row { product, since: (major, minor), rdb, .. } = rows[0];
+            let VersionRow { product, since: (major, minor), rdb, .. } = rows[0];
             assert!(
                 page.contains(&format!("| {product:?} from {major}.{minor} | writes RDB {rdb}")),
                 "{product:?} {major}.{minor}"

@@ -1,213 +1,272 @@
-//! Finds what is a Redis, or may be one, and cannot run here, so that no report passes over it.
+//! Finds each Redis, or possible Redis, that cannot be tested, so that no report omits it.
 
-use super::roles::{Redis, Unknown};
+use super::roles::{Redis, Server, Unknown};
 use crate::{
     base::products,
     manifest::{
-        ImageRef, Index, ManifestSet, Object, Place, Roles, Workload, is_built_in,
+        Container, ImageRef, Index, ManifestSet, Object, Place, Roles, Workload, is_built_in,
         object::{image::is_name_of_a_server, json, pointer},
     },
 };
 use sha2::{Digest as _, Sha256};
 use std::{cell::LazyCell, collections::HashSet};
 
+const REDIS_PORT: u16 = 6379;
+
+/// A Redis, or possible Redis, that cannot be tested.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Untested {
-    /// `RedisFailover cache`.
+    /// The kind and name of its object, such as `RedisFailover cache`.
     pub(crate) subject: String,
     pub(crate) place: Place,
-    /// Why, and what to do.
+    /// Why it cannot be tested, and what the user can do.
     pub(crate) reason: String,
-    /// Changes with what it is made from.
+    /// A hash that changes when its definition changes.
     pub(crate) fingerprint: String,
-    /// It is the resource of an operator, and can run on a cluster.
+    /// Whether it is the custom resource of an operator, and so can run on a cluster.
     pub(crate) needs_operator: bool,
 }
 
 impl Untested {
-    fn of(object: &Object, place: Place, reason: String) -> Self {
-        let fingerprint = format!(
-            "{:x}",
-            Sha256::digest(object.json.get("spec").unwrap_or(&object.json).to_string())
-        );
+    fn from_object(object: &Object, place: Place, reason: String) -> Self {
+        let definition = object.json.get("spec").unwrap_or(&object.json);
         let kind = if object.is_of_compose() { "service" } else { object.kind() };
         Self {
             subject: format!("{kind} {}", object.written_name()),
             place,
             reason,
-            fingerprint,
+            fingerprint: format!("{:x}", Sha256::digest(definition.to_string())),
             needs_operator: false,
         }
     }
 
-    /// Its resource, if it needs an operator.
+    /// Returns its custom resource in the set. `None` unless it needs an operator.
     pub(crate) fn resource<'s>(&self, set: &'s ManifestSet) -> Option<&'s Object> {
-        let is_it = |object: &&Object| {
-            self.needs_operator
-                && object.place == self.place
+        if !self.needs_operator {
+            return None;
+        }
+
+        set.objects.iter().find(|object| {
+            object.place == self.place
                 && self.subject == format!("{} {}", object.kind(), object.name())
-        };
-        set.objects.iter().find(is_it)
+        })
     }
 }
 
-/// The operators' resources without their workloads. The set must still have its owner references.
+/// Returns each Redis that needs a controller from outside Kubernetes: first the custom resources
+/// of operators whose workloads are not in the set, then workloads of custom kinds. The set must
+/// still have its owner references.
 pub(in crate::manifest) fn of_operators(set: &ManifestSet) -> Vec<Untested> {
-    let is_owned_by = |owner: &Object, object: &Object| {
-        let owners = json::list(&object.json, "/metadata/ownerReferences");
-        Workload::of(object).is_some()
-            && owners
-                .iter()
-                .any(|known| known["kind"] == owner.kind() && known["name"] == owner.name())
-    };
-    let resources = set.objects.iter().filter(|object| {
-        is_of_an_operator(object) && !set.objects.iter().any(|other| is_owned_by(object, other))
-    });
-    let resources = resources.map(|object| {
-        let command = format!(
-            "redis-conformance verify {} --target kind --with OPERATOR",
-            object.place.file.display()
-        );
-        let reason = format!(
-            "it is made by an operator, which needs a cluster; with the operator's manifests or \
-             chart, run: {command}"
-        );
-        Untested { needs_operator: true, ..Untested::of(object, object.place.clone(), reason) }
-    });
-    resources.chain(set.objects.iter().filter_map(of_another_controller)).collect()
+    let mut untested = Vec::new();
+    for resource in set.objects.iter().filter(|object| is_of_an_operator(object)) {
+        let has_workload = set.objects.iter().any(|other| is_workload_owned_by(other, resource));
+        if !has_workload {
+            untested.push(untested_operator_resource(resource));
+        }
+    }
+
+    untested.extend(set.objects.iter().filter_map(redis_in_custom_workload));
+    untested
 }
 
-/// A Redis in a workload of Argo Rollouts, OpenShift or OpenKruise.
-fn of_another_controller(object: &Object) -> Option<Untested> {
-    let is_foreign = ["Rollout", "DeploymentConfig", "Template", "CloneSet"]
-        .contains(&object.kind())
-        && !is_built_in(object.api_version());
-    let is_redis = |at: &&String| {
-        at.ends_with("/image")
-            && object.str_at(at).is_some_and(|image| ImageRef::parse(image).family().is_some())
-    };
-    let is_server = |at: &&String| {
-        object
-            .at(&at.replace("/image", "/command"))
-            .is_none_or(|command| command.to_string().contains("-server"))
-    };
-    let image = is_foreign.then(|| object.places.keys())?.filter(is_redis).find(is_server)?;
+fn is_workload_owned_by(object: &Object, owner: &Object) -> bool {
+    let references = json::list(&object.json, "/metadata/ownerReferences");
+    Workload::of(object).is_some()
+        && references
+            .iter()
+            .any(|reference| reference["kind"] == owner.kind() && reference["name"] == owner.name())
+}
+
+fn untested_operator_resource(resource: &Object) -> Untested {
+    let command = format!(
+        "redis-conformance verify {} --target kind --with OPERATOR",
+        resource.place.file.display()
+    );
+    let reason = format!(
+        "it is made by an operator, which needs a cluster; with the operator's manifests or \
+         chart, run: {command}"
+    );
+
+    let untested = Untested::from_object(resource, resource.place.clone(), reason);
+    Untested { needs_operator: true, ..untested }
+}
+
+/// Finds a Redis in a workload of Argo Rollouts, OpenShift or OpenKruise.
+fn redis_in_custom_workload(object: &Object) -> Option<Untested> {
+    let has_custom_kind =
+        ["Rollout", "DeploymentConfig", "Template", "CloneSet"].contains(&object.kind());
+    if !has_custom_kind || is_built_in(object.api_version()) {
+        return None;
+    }
+
+    let image_pointer = object.places.keys().find(|field| is_image_of_server(object, field))?;
     let reason = format!(
         "a {} does not run here; test a copy as a Deployment or StatefulSet",
         object.kind()
     );
-    Some(Untested::of(object, object.place_of(image), reason))
+    Some(Untested::from_object(object, object.place_of(image_pointer), reason))
 }
 
+/// Whether the JSON pointer leads to the image of a container that runs a Redis server.
+fn is_image_of_server(object: &Object, field: &str) -> bool {
+    let is_redis_image = field.ends_with("/image")
+        && object.str_at(field).is_some_and(|image| ImageRef::parse(image).family().is_some());
+    if !is_redis_image {
+        return false;
+    }
+
+    let command = object.at(&field.replace("/image", "/command"));
+    command.is_none_or(|command| command.to_string().contains("-server"))
+}
+
+/// Whether the object is a custom resource for which an operator creates a Redis.
 pub(in crate::manifest) fn is_of_an_operator(object: &Object) -> bool {
     if is_built_in(object.api_version()) {
         return false;
     }
-    let (kind, group) = (object.kind().to_lowercase(), object.group());
-    let is_redis = products::mentions_any_server(&kind) || products::mentions_any_server(group);
-    is_redis && !["user", "backup", "restore", "acl"].iter().any(|word| kind.contains(word))
+
+    let kind = object.kind().to_lowercase();
+    let is_about_redis =
+        products::mentions_any_server(&kind) || products::mentions_any_server(object.group());
+    let is_auxiliary = ["user", "backup", "restore", "acl"].iter().any(|word| kind.contains(word));
+    is_about_redis && !is_auxiliary
 }
 
-/// The containers that may be a Redis, and whose image is unknown.
+/// Returns the containers that may be a Redis, but whose image is unknown.
 pub(in crate::manifest) fn unknown_servers(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
+    let proxy_workloads = LazyCell::new(|| {
+        roles.proxies(index).into_iter().map(|proxy| proxy.id.workload).collect::<HashSet<_>>()
+    });
+
+    // An application that only declares the port of its Redis is a client.
+    let servers = roles.servers().map(|server| &server.id.workload);
+    let clients = roles.clients.iter().map(|client| &client.id.workload);
+    let known_workloads: HashSet<_> = servers.chain(clients).collect();
+
+    let mut untested = Vec::new();
     let containers =
         index.all.workloads().filter(Workload::lasts).flat_map(|workload| workload.containers());
-    let suspects = containers.filter(|container| {
-        let image = container.image();
-        let is_named = image.family().is_none()
-            && container.json["command"].is_null()
-            && is_name_of_a_server(container.name());
-        !container.init
-            && !image.is_relay()
-            && (container.ports().contains(&6379) || image.is_other_server() || is_named)
-    });
-    let proxies = LazyCell::new(|| {
-        HashSet::<_>::from_iter(roles.proxies(index).into_iter().map(|proxy| proxy.id.workload))
-    });
-    // An application that only declares the port of its Redis is a client.
-    let known = roles.servers().map(|server| &server.id);
-    let known: HashSet<_> =
-        known.chain(roles.clients.iter().map(|client| &client.id)).map(|id| &id.workload).collect();
-    let is_known = |key| known.contains(&key) || proxies.contains(&key);
-    let untested =
-        suspects.filter(|container| !is_known(container.workload.object.key())).map(|container| {
-            let (object, image) = (container.workload.object, json::text(container.json, "/image"));
-            let reason = format!(
-                "{image} may be a Redis server, but its image is unknown; if it is one, name the \
-                 server in `command`"
-            );
-            Untested::of(object, object.place_of(&format!("{}/image", container.pointer)), reason)
-        });
-    untested.collect()
+    for container in containers.filter(looks_like_server) {
+        let object = container.workload.object;
+        let key = object.key();
+        if known_workloads.contains(&key) || proxy_workloads.contains(&key) {
+            continue;
+        }
+
+        let image = json::text(container.json, "/image");
+        let reason = format!(
+            "{image} may be a Redis server, but its image is unknown; if it is one, name the \
+             server in `command`"
+        );
+        let place = object.place_of(&format!("{}/image", container.pointer));
+        untested.push(Untested::from_object(object, place, reason));
+    }
+    untested
 }
 
-/// The servers of which the manifests alone say nothing that can be relied on.
+fn looks_like_server(container: &Container<'_>) -> bool {
+    let image = container.image();
+    if container.init || image.is_relay() {
+        return false;
+    }
+
+    let is_named_like_server = image.family().is_none()
+        && container.json["command"].is_null()
+        && is_name_of_a_server(container.name());
+    container.ports().contains(&REDIS_PORT) || image.is_other_server() || is_named_like_server
+}
+
+/// Returns the servers about which the manifests alone show nothing reliable, one per workload.
 pub(crate) fn unknowable(index: &Index<'_>, roles: &Roles) -> Vec<Untested> {
-    let with_obstacle = roles.servers().filter_map(|server| {
-        let object = index.get(&server.id.workload)?;
-        if let Some(Unknown { why, place }) = server.config.outside.clone() {
-            return Some(Untested::of(object, place, why));
-        }
-        object.obstacle().map(|(place, reason)| Untested::of(object, place, reason))
-    });
-    let hidden = roles
+    let mut untested = Vec::new();
+    untested.extend(roles.servers().filter_map(|server| with_obstacle(index, server)));
+    untested.extend(roles.redis.iter().filter_map(|redis| with_no_known_setting(index, redis)));
+
+    untested.sort_by(|left, right| left.subject.cmp(&right.subject));
+    untested.dedup_by(|later, earlier| later.subject == earlier.subject);
+    untested
+}
+
+/// Reports a server that reads a file from outside the manifests, or whose workload cannot run as
+/// it is deployed.
+fn with_obstacle(index: &Index<'_>, server: &Server) -> Option<Untested> {
+    let object = index.get(&server.id.workload)?;
+    if let Some(Unknown { why, place }) = server.config.outside.clone() {
+        return Some(Untested::from_object(object, place, why));
+    }
+
+    let (place, reason) = object.obstacle()?;
+    Some(Untested::from_object(object, place, reason))
+}
+
+/// Reports a Redis whose persistence and memory settings are all unknown, unless [`with_obstacle`]
+/// reports a file from outside the manifests.
+fn with_no_known_setting(index: &Index<'_>, redis: &Redis) -> Option<Untested> {
+    if !redis.is_wholly_unknown() || redis.server.config.outside.is_some() {
+        return None;
+    }
+
+    let (_, Unknown { why, place }) = redis.unknown_settings().into_iter().next()?;
+    let reason = format!(
+        "its settings are unknown, because {why}; `verify` reads them from the running server"
+    );
+    let object = index.get(&redis.server.id.workload)?;
+    Some(Untested::from_object(object, place, reason))
+}
+
+/// Returns a sentence for each Redis with some unknown settings, which no rule can judge.
+pub(crate) fn partly_unknown(index: &Index<'_>, roles: &Roles) -> Vec<String> {
+    roles
         .redis
         .iter()
-        .filter(|redis| redis.is_wholly_unknown() && redis.server.config.outside.is_none())
-        .filter_map(|redis| {
-            let (_, Unknown { why, place }) = redis.unknown_settings().into_iter().next()?;
-            let reason = format!(
-                "its settings are unknown, because {why}; `verify` reads them from the running \
-                 server"
-            );
-            Some(Untested::of(index.get(&redis.server.id.workload)?, place, reason))
-        });
-    let mut all: Vec<Untested> = with_obstacle.chain(hidden).collect();
-    all.sort_by(|one, other| one.subject.cmp(&other.subject));
-    all.dedup_by(|later, earlier| later.subject == earlier.subject);
-    all
+        .filter(|redis| !redis.is_wholly_unknown())
+        .filter_map(|redis| describe_unknown_settings(index, redis))
+        .collect()
 }
 
-/// A sentence for each Redis with settings of which no rule can say anything.
-pub(crate) fn partly_unknown(index: &Index<'_>, roles: &Roles) -> Vec<String> {
-    let sentence = |redis: &Redis| {
-        let unknown = redis.unknown_settings();
-        let (names, (_, Unknown { why, place })) =
-            (unknown.iter().map(|(name, _)| *name).collect::<Vec<_>>(), unknown.first()?);
-        Some(format!(
-            "{} of {}, because {why} ({place})",
-            names.join(", "),
-            index.get(&redis.server.id.workload)?.subject()
-        ))
-    };
-    roles.redis.iter().filter(|redis| !redis.is_wholly_unknown()).filter_map(sentence).collect()
+/// Lists the unknown settings, with the reason for the first one. `None` if all are known.
+fn describe_unknown_settings(index: &Index<'_>, redis: &Redis) -> Option<String> {
+    let settings = redis.unknown_settings();
+    let (_, Unknown { why, place }) = settings.first()?;
+    let names: Vec<&str> = settings.iter().map(|(name, _)| *name).collect();
+    let subject = index.get(&redis.server.id.workload)?.subject();
+
+    Some(format!("{} of {subject}, because {why} ({place})", names.join(", ")))
 }
 
 impl Object {
-    /// Whether it is a custom resource with a pod template, such as a Rollout.
+    /// Whether the object is a custom resource with a pod template, such as a Rollout.
     pub(crate) fn is_custom_workload(&self) -> bool {
         !is_built_in(self.api_version()) && self.at("/spec/template/spec/containers").is_some()
     }
 
-    /// Why no run of this workload would show what it does when it is deployed, and where.
+    /// Returns the location and the reason if no run of this workload would show how it behaves
+    /// when it is deployed.
     pub(crate) fn obstacle(&self) -> Option<(Place, String)> {
-        self.compose_obstacle().or_else(|| {
-            let (has_placeholder, mut texts) =
-                (|text: &str| text.contains("${") || text.contains("{{"), Vec::new());
-            // Validating an object takes much longer than this.
-            json::every_text(&self.json, &mut texts);
-            texts.into_iter().find(|text| has_placeholder(text))?;
-            let is_placeholder = |at: &str| self.str_at(at).is_some_and(has_placeholder);
-            let refusal =
-                self.refusals().into_iter().find(|refusal| is_placeholder(&refusal.pointer))?;
-            let field = pointer::dotted(&self.json, &refusal.pointer);
-            Some((
-                refusal.place,
-                format!(
-                    "{field} has a placeholder; fill it in as your deployment does, and give the \
-                     result"
-                ),
-            ))
-        })
+        self.compose_obstacle().or_else(|| placeholder_obstacle(self))
     }
+}
+
+/// Finds a field that Kubernetes would refuse and that holds an unfilled placeholder.
+fn placeholder_obstacle(object: &Object) -> Option<(Place, String)> {
+    // Validating an object takes much longer than this check.
+    let mut texts = Vec::new();
+    json::every_text(&object.json, &mut texts);
+    if !texts.into_iter().any(has_placeholder) {
+        return None;
+    }
+
+    let refusal = object
+        .refusals()
+        .into_iter()
+        .find(|refusal| object.str_at(&refusal.pointer).is_some_and(has_placeholder))?;
+    let field = pointer::dotted(&object.json, &refusal.pointer);
+    let reason = format!(
+        "{field} has a placeholder; fill it in as your deployment does, and give the result"
+    );
+    Some((refusal.place, reason))
+}
+
+fn has_placeholder(text: &str) -> bool {
+    text.contains("${") || text.contains("{{")
 }

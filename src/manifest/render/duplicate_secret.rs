@@ -1,4 +1,6 @@
-//! Compares a kustomize generator with the other definitions of its Secret.
+//! Compares a kustomize `secretGenerator` with the other definitions of the same Secret.
+//!
+//! The result shows whether the generator can replace them without losing or changing a value.
 
 use super::kustomization::Kustomization;
 use crate::{
@@ -21,45 +23,55 @@ type Entries = BTreeMap<String, String>;
 pub(super) fn has_all_values(
     generator: &Value,
     folder: &Path,
-    all: &[Kustomization],
+    kustomizations: &[Kustomization],
     objects: &[Object],
     root: &Root,
 ) -> Option<bool> {
     let name = text(generator, "/name");
-    let own = generated(generator, folder, root)?;
-    // Its owner will fill in one of the two, and we cannot know which.
+    let own = generator_entries(generator, folder, root)?;
+    // The user will fill in one of the two definitions, and we cannot know which.
     if own.values().any(|value| is_placeholder(value.trim())) {
         return None;
     }
 
     let mut others = Vec::new();
-    for secret in objects.iter().filter(|object| object.kind() == "Secret" && object.name() == name)
-    {
-        others.push(written(secret)?);
+    for object in objects {
+        if object.kind() == "Secret" && object.name() == name {
+            others.push(secret_entries(object)?);
+        }
     }
-    for kustomization in all {
+    for kustomization in kustomizations {
         if kustomization.patches().iter().any(|patch| patch.may_touch("Secret", name)) {
             return None;
         }
         for other in list(&kustomization.object.json, "/secretGenerator") {
             if other["name"] == name && !std::ptr::eq(other, generator) {
-                others.push(generated(other, &kustomization.folder, root)?);
+                others.push(generator_entries(other, &kustomization.folder, root)?);
             }
         }
     }
-    (!others.is_empty())
-        .then(|| others.iter().flatten().all(|(key, value)| own.get(key) == Some(value)))
+    if others.is_empty() {
+        return None;
+    }
+
+    Some(others.iter().flatten().all(|(key, value)| own.get(key) == Some(value)))
 }
 
-/// `None` if a value is no text.
-fn written(secret: &Object) -> Option<Entries> {
-    let entries = secret.entries();
+/// Returns the decoded entries of a Secret, or `None` if a value is not text.
+fn secret_entries(secret: &Object) -> Option<Entries> {
+    let text_entries = secret.entries();
     let keys = map(&secret.json, "/data").keys().chain(map(&secret.json, "/stringData").keys());
-    keys.map(|key| Some((key.clone(), entries.get(key)?.0.clone()))).collect()
+
+    let mut entries = Entries::new();
+    for key in keys {
+        let (value, _pointer) = text_entries.get(key)?;
+        entries.insert(key.clone(), value.clone());
+    }
+    Some(entries)
 }
 
-/// `None` if a value cannot be read.
-fn generated(generator: &Value, folder: &Path, root: &Root) -> Option<Entries> {
+/// Returns the entries that a generator produces, or `None` if a value cannot be read.
+fn generator_entries(generator: &Value, folder: &Path, root: &Root) -> Option<Entries> {
     let mut entries = Entries::new();
     for literal in list(generator, "/literals") {
         let (key, value) = literal.as_str()?.split_once('=')?;
@@ -68,18 +80,20 @@ fn generated(generator: &Value, folder: &Path, root: &Root) -> Option<Entries> {
             .find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
         entries.insert(key.to_owned(), unquoted.unwrap_or(value).to_owned());
     }
+
     for file in list(generator, "/files") {
         let file = file.as_str()?;
-        let (key, path) = file.split_once('=').unwrap_or((file.rsplit('/').next()?, file));
+        let file_name = file.rsplit('/').next()?;
+        let (key, path) = file.split_once('=').unwrap_or((file_name, file));
         entries.insert(key.to_owned(), files::read_text(&folder.join(path), root).ok()?);
     }
-    for file in list(generator, "/envs").iter().chain(generator.get("env")) {
-        let lines = files::read_text(&folder.join(file.as_str()?), root).ok()?;
-        for line in lines
-            .lines()
-            .map(str::trim_start)
-            .filter(|line| !line.is_empty() && !line.starts_with('#'))
-        {
+
+    for env_file in list(generator, "/envs").iter().chain(generator.get("env")) {
+        let content = files::read_text(&folder.join(env_file.as_str()?), root).ok()?;
+        for line in content.lines().map(str::trim_start) {
+            if line.is_empty() || line.starts_with('#') {
+                continue;
+            }
             let (key, value) = line.split_once('=')?;
             entries.insert(key.to_owned(), value.to_owned());
         }

@@ -1,4 +1,7 @@
-//! Reads what Helm prints: which template an object is from, and where its manifests begin.
+//! Reads Helm charts and Helm's output, without running Helm.
+//!
+//! It finds out whether a chart needs Helm and which of its files Helm reads. It also traces
+//! rendered lines back to their templates, and strips the report that Helm prints around manifests.
 
 use crate::{
     base::root::{Root, Under as _},
@@ -7,163 +10,205 @@ use crate::{
 use std::{
     borrow::Cow,
     collections::{BTreeMap, HashMap},
+    ffi::OsStr,
     path::{Path, PathBuf},
 };
 
-/// The first field of a chart that only helm can read: in a template, or its list of dependencies.
-/// `None` where all of it is plain YAML.
+/// Returns the location of the first thing in a chart that needs Helm: a `{{` in a template, or the
+/// list of dependencies. `None` if the whole chart is plain YAML.
 pub(in crate::manifest) fn first_template(
     chart: &Path,
     root: &Root,
 ) -> Result<Option<Place>, ManifestError> {
-    let about = chart.join("Chart.yaml");
-    let below = |file: &Path| {
-        file.strip_prefix(chart).is_ok_and(|way| way.iter().any(|part| part == "templates"))
-    };
-    let templates = files::walk(chart, root)?.files.into_iter().filter(|file| below(file));
-    for (file, words) in templates.map(|file| (file, "{{")).chain([(about, "dependencies:")]) {
-        let text = files::read_text(&file, root)?;
-        let found = text
-            .lines()
-            .zip(1..)
-            .find_map(|(line, number)| Some((number, line.find(words)? as u64 + 1)));
-        if let Some((line, column)) = found {
-            return Ok(Some(Place { line, column, ..Place::of_file(files::normal(&file)) }));
+    for file in files::walk(chart, root)?.files {
+        if is_template(&file, chart)
+            && let Some(place) = find_in_file(&file, "{{", root)?
+        {
+            return Ok(Some(place));
+        }
+    }
+    find_in_file(&chart.join("Chart.yaml"), "dependencies:", root)
+}
+
+fn is_template(file: &Path, chart: &Path) -> bool {
+    let Ok(path_in_chart) = file.strip_prefix(chart) else { return false };
+    path_in_chart.iter().any(|part| part == "templates")
+}
+
+/// Returns the location of the first occurrence of `needle` in a file.
+fn find_in_file(file: &Path, needle: &str, root: &Root) -> Result<Option<Place>, ManifestError> {
+    let text = files::read_text(file, root)?;
+    for (line, content) in (1..).zip(text.lines()) {
+        if let Some(offset) = content.find(needle) {
+            let column = offset as u64 + 1;
+            return Ok(Some(Place { line, column, ..Place::of_file(files::normal(file)) }));
         }
     }
     Ok(None)
 }
 
-/// Finds where a line of rendered text was written.
+/// Maps the lines of Helm's output back to the templates that they came from.
 pub(in crate::manifest) struct Sources<'t> {
-    lines: Vec<&'t str>,
-    /// The line of each comment `# Source: chart/templates/redis.yaml`, with the path below the
-    /// chart.
-    named: BTreeMap<u64, &'t str>,
-    templates: HashMap<&'t str, (Place, Template)>,
+    rendered_lines: Vec<&'t str>,
+    /// For each comment like `# Source: chart/templates/redis.yaml`: the path below the chart, by
+    /// the comment's line number.
+    source_comments: BTreeMap<u64, &'t str>,
+    /// The templates, by their path below the chart.
+    templates: HashMap<&'t str, TemplateFile>,
 }
 
-/// Lines of a template by their text and by their key; `None` where there are several.
-type Template = HashMap<String, Option<Place>>;
-
 impl<'t> Sources<'t> {
-    /// `file` gives the location and text of a file of the chart.
+    /// Indexes Helm's output. `read_file` returns the location and text of a file of the chart.
     pub(in crate::manifest) fn of(
-        text: &'t str,
-        file: impl Fn(&Path) -> Option<(Place, String)>,
+        rendered: &'t str,
+        read_file: impl Fn(&Path) -> Option<(Place, String)>,
     ) -> Self {
-        let lines: Vec<&str> = text.lines().collect();
-        let source = |line: &&'t str| Some(line.strip_prefix("# Source: ")?.split_once('/')?.1);
-        let named: BTreeMap<_, _> =
-            (1..).zip(&lines).filter_map(|(number, line)| Some((number, source(line)?))).collect();
-        let template = |name: &&'t str| {
-            file(Path::new(name))
-                .map(|(place, text)| (*name, (place.clone(), lines_of(&place, &text))))
-        };
-        Self { lines, templates: named.values().filter_map(template).collect(), named }
+        let mut source_comments = BTreeMap::new();
+        let mut templates = HashMap::new();
+        for (number, line) in (1..).zip(rendered.lines()) {
+            let Some(path) = source_path(line) else { continue };
+            source_comments.insert(number, path);
+            if let Some((place, text)) = read_file(Path::new(path)) {
+                templates.insert(path, TemplateFile::new(place, &text));
+            }
+        }
+        Self { rendered_lines: rendered.lines().collect(), source_comments, templates }
     }
 
-    /// Places an object and its fields in their template. A field that stands on no line of its own
-    /// there is left to the one above it.
+    /// Points the locations of an object and its fields to their template. A field that has no line
+    /// of its own there falls back on the location of its parent.
     pub(in crate::manifest) fn place(&self, object: &mut Object) {
-        let places = std::mem::take(&mut object.places);
-        object.places = places
+        let rendered_places = std::mem::take(&mut object.places);
+        object.places = rendered_places
             .into_iter()
-            .filter_map(|(pointer, place)| Some((pointer, self.find(place.line)?)))
+            .filter_map(|(pointer, place)| Some((pointer, self.find_in_template(place.line)?)))
             .collect();
         object.place = self.line(object.place.line);
     }
 
-    /// Where a line was written, or else its template.
+    /// Returns the template line that a rendered line came from, or else the template as a whole.
     pub(in crate::manifest) fn line(&self, line: u64) -> Place {
-        self.find(line).or_else(|| Some(self.template(line)?.0.clone())).unwrap_or_default()
+        if let Some(place) = self.find_in_template(line) {
+            return place;
+        }
+        self.template_at(line).map(|template| template.place.clone()).unwrap_or_default()
     }
 
-    fn template(&self, line: u64) -> Option<&(Place, Template)> {
-        self.templates.get(self.named.range(..=line).next_back()?.1)
+    /// Returns the template that the nearest `# Source:` comment above a rendered line names.
+    fn template_at(&self, line: u64) -> Option<&TemplateFile> {
+        let (_, path) = self.source_comments.range(..=line).next_back()?;
+        self.templates.get(path)
     }
 
-    fn find(&self, line: u64) -> Option<Place> {
-        let template = &self.template(line)?.1;
-        let text = self.lines.get(usize::try_from(line).ok()?.checked_sub(1)?)?.trim();
-        template.get(text).or_else(|| template.get(key(text)?))?.clone()
-    }
-}
-
-fn lines_of(file: &Place, text: &str) -> Template {
-    let mut template = Template::new();
-    for (line, text) in (1..).zip(text.lines()) {
-        let bare = text.trim();
-        let place = Place {
-            line,
-            column: (text.len() - text.trim_start().len()) as u64 + 1,
-            ..file.clone()
-        };
-        for words in [Some(bare), key(bare).filter(|key| *key != bare)].into_iter().flatten() {
-            template
-                .entry(words.to_owned())
-                .and_modify(|place| *place = None)
-                .or_insert_with(|| Some(place.clone()));
+    /// Finds the only template line with the same text as a rendered line, or else the same key.
+    fn find_in_template(&self, line: u64) -> Option<Place> {
+        let template = self.template_at(line)?;
+        let index = usize::try_from(line).ok()?.checked_sub(1)?;
+        let text = self.rendered_lines.get(index)?.trim();
+        match template.lines.get(text) {
+            Some(place) => place.clone(),
+            None => template.lines.get(yaml_key(text)?)?.clone(),
         }
     }
-    template
 }
 
-/// `image:` of `image: redis`.
-fn key(line: &str) -> Option<&str> {
+/// A template of a chart, indexed for finding its lines.
+struct TemplateFile {
+    place: Place,
+    /// The location of each line, both by its trimmed text and by its key. The location is `None`
+    /// if several lines match.
+    lines: HashMap<String, Option<Place>>,
+}
+
+impl TemplateFile {
+    fn new(place: Place, text: &str) -> Self {
+        let mut template = Self { place, lines: HashMap::new() };
+        for (line, content) in (1..).zip(text.lines()) {
+            let indent = content.len() - content.trim_start().len();
+            let place = Place { line, column: indent as u64 + 1, ..template.place.clone() };
+
+            let trimmed = content.trim();
+            template.add_line(trimmed, &place);
+            if let Some(key) = yaml_key(trimmed)
+                && key != trimmed
+            {
+                template.add_line(key, &place);
+            }
+        }
+        template
+    }
+
+    fn add_line(&mut self, text: &str, place: &Place) {
+        self.lines
+            .entry(text.to_owned())
+            .and_modify(|ambiguous| *ambiguous = None)
+            .or_insert_with(|| Some(place.clone()));
+    }
+}
+
+/// Returns `templates/redis.yaml` for the line `# Source: chart/templates/redis.yaml`.
+fn source_path(line: &str) -> Option<&str> {
+    let (_chart, path) = line.strip_prefix("# Source: ")?.split_once('/')?;
+    Some(path)
+}
+
+/// Returns `image:` for the line `image: redis`.
+fn yaml_key(line: &str) -> Option<&str> {
     line.find(':').map(|end| &line[..=end])
 }
 
-/// A text without the report that `helm install --dry-run` and `helm get all` print around the
-/// manifests; every line keeps its number.
+/// Blanks out the report that `helm install --dry-run` and `helm get all` print around the
+/// manifests. Every line keeps its number.
 pub(in crate::manifest) fn without_report(text: &str) -> Cow<'_, str> {
-    let has = |start: &str| text.lines().any(|line| line.starts_with(start));
-    if !text.contains("\nMANIFEST:") || !has("LAST DEPLOYED:") {
+    let is_report =
+        text.contains("\nMANIFEST:") && text.lines().any(|line| line.starts_with("LAST DEPLOYED:"));
+    if !is_report {
         return Cow::Borrowed(text);
     }
-    // Manifests are below these two headings, below all others is something else.
-    let mut is_manifest = false;
-    let mut bare = String::with_capacity(text.len());
+
+    let mut is_in_manifests = false;
+    let mut manifests = String::with_capacity(text.len());
     for line in text.split_inclusive('\n') {
         match line.trim_end() {
-            "HOOKS:" | "MANIFEST:" => is_manifest = true,
-            "NOTES:" | "USER-SUPPLIED VALUES:" | "COMPUTED VALUES:" => is_manifest = false,
-            _ if is_manifest => {
-                bare.push_str(line);
+            "HOOKS:" | "MANIFEST:" => is_in_manifests = true,
+            "NOTES:" | "USER-SUPPLIED VALUES:" | "COMPUTED VALUES:" => is_in_manifests = false,
+            _ if is_in_manifests => {
+                manifests.push_str(line);
                 continue;
             }
             _ => {}
         }
-        bare.push('\n');
+        manifests.push('\n');
     }
-    Cow::Owned(bare)
+    Cow::Owned(manifests)
 }
 
-/// What Helm reads of a chart's folder. It reads no other file of values unless a flag names it.
+/// Returns the files and folders in a chart's folder that Helm reads. Helm reads no values file but
+/// `values.yaml`, unless a flag names it.
 pub(in crate::manifest) fn chart_files(chart: &Path, root: &Root) -> Vec<PathBuf> {
-    let entries = root
-        .entries(&Path::new(".").join(chart))
-        .into_iter()
-        .flatten()
-        .map(|path| files::normal(&path));
-    let is_read = |path: &PathBuf| match path.file_name().and_then(|name| name.to_str()) {
-        Some("Chart.yaml" | "values.yaml" | "values.schema.json") => true,
-        name => {
-            !files::is_manifest_name(path)
-                && !name.is_some_and(|name| {
-                    path.under(root).is_dir() && has_only_values(path, name, root)
-                })
-        }
-    };
-    entries.filter(is_read).collect()
+    let entries = root.entries(&Path::new(".").join(chart)).unwrap_or_default();
+    entries
+        .iter()
+        .map(|path| files::normal(path))
+        .filter(|path| is_read_by_helm(path, root))
+        .collect()
 }
 
-/// Whether a folder of a chart holds values for environments or tests, and nothing that its
+fn is_read_by_helm(path: &Path, root: &Root) -> bool {
+    match path.file_name().and_then(OsStr::to_str) {
+        Some("Chart.yaml" | "values.yaml" | "values.schema.json") => true,
+        _ if files::is_manifest_name(path) => false,
+        Some(name) if path.under(root).is_dir() => !has_only_values(path, name, root),
+        _ => true,
+    }
+}
+
+/// Whether a folder of a chart holds values for environments or tests, and nothing that the chart's
 /// templates read.
 fn has_only_values(folder: &Path, name: &str, root: &Root) -> bool {
-    let mut entries = root.entries(folder).into_iter().flatten();
+    let entries = root.entries(folder).unwrap_or_default();
     !["templates", "charts", "crds", "files"].contains(&name)
-        && entries.all(|path| path.under(root).is_dir() || files::is_manifest_name(&path))
+        && entries.iter().all(|path| path.under(root).is_dir() || files::is_manifest_name(path))
 }
 
 #[cfg(test)]

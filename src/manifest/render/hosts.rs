@@ -1,4 +1,4 @@
-//! Remembers which hosts Helm and kustomize cannot reach, so that a run waits for each of them
+//! Remembers which hosts Helm and kustomize cannot reach, so that a run waits for each of them only
 //! once.
 
 use super::program::TIMED_OUT;
@@ -8,14 +8,16 @@ use std::{
 };
 use tokio::sync::OnceCell;
 
-/// By origin: why it is out of reach, if the first request showed that.
-type Outages = BTreeMap<String, Arc<OnceCell<Option<String>>>>;
-static OUTAGES: Mutex<Outages> = Mutex::new(BTreeMap::new());
+/// Set by the first request to a host: why the host is unreachable, or `None` if it is reachable.
+type OutageCell = OnceCell<Option<String>>;
+
+/// The outcome of the first request to each scheme and host.
+static OUTAGES: Mutex<BTreeMap<String, Arc<OutageCell>>> = Mutex::new(BTreeMap::new());
 
 /// Why the name server did not answer, if a request showed that.
 static DNS_OUTAGE: OnceLock<String> = OnceLock::new();
 
-/// How git, ssh and gateways report a host that does not answer.
+/// The messages with which git, ssh and gateways report a host that does not answer.
 const NO_ANSWER: [&str; 6] = [
     "Could not resolve host",
     "Failed to connect",
@@ -28,62 +30,71 @@ const NO_ANSWER: [&str; 6] = [
 /// Why a request failed.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::manifest) enum Failure {
-    /// A sentence with the host, the reason and the remedy.
+    /// The host is unreachable. The message has the host, the reason and the remedy.
     OutOfReach(String),
-    /// The program's own error. It may hold secrets.
+    /// Any other failure, with the program's own error. The error may hold secrets.
     Refused(String),
 }
 
-/// Makes a request, unless the host of `url` is known to be out of reach. Other requests to that
-/// host wait for the first.
+/// Makes a request, unless the host of `url` is known to be unreachable. Other requests to that
+/// host wait for the first one.
 pub(in crate::manifest) async fn ask<T>(
     url: &str,
     request: impl Future<Output = Result<T, String>>,
 ) -> Result<T, Failure> {
-    let (scheme, host) = origin(url);
-    let first = Arc::clone(
-        OUTAGES
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(format!("{scheme} {host}"))
-            .or_default(),
-    );
-    let (mut request, mut answer) = (Box::pin(request), None);
-    let probe = async { outage(host, answer.insert(request.as_mut().await).as_ref().err()?) };
-    if let Some(reason) = first.get_or_init(|| probe).await {
+    let (scheme, host) = scheme_and_host(url);
+    let host_outage = outage_cell(scheme, host);
+
+    // The probe runs only if this is the first request to the host.
+    let mut request = Box::pin(request);
+    let mut probe_response = None;
+    let probe = async {
+        let response = probe_response.insert(request.as_mut().await);
+        outage_reason(host, response.as_ref().err()?)
+    };
+    if let Some(reason) = host_outage.get_or_init(|| probe).await {
         return Err(Failure::OutOfReach(format!(
             "{host} is out of reach ({reason}); check the address, the network and HTTPS_PROXY"
         )));
     }
-    match answer {
-        Some(answer) => answer,
+
+    let response = match probe_response {
+        Some(response) => response,
         None => request.await,
-    }
-    .map_err(Failure::Refused)
+    };
+    response.map_err(Failure::Refused)
 }
 
-/// The same for Helm. Without a name server or a proxy it reaches only hosts that this machine
-/// knows, and is not started for others.
+fn outage_cell(scheme: &str, host: &str) -> Arc<OutageCell> {
+    let mut outages = OUTAGES.lock().unwrap_or_else(PoisonError::into_inner);
+    Arc::clone(outages.entry(format!("{scheme} {host}")).or_default())
+}
+
+/// Like [`ask`], for a request that Helm makes. Without a name server or a proxy, Helm reaches only
+/// hosts that this machine can resolve, so it is not started for other hosts.
 pub(in crate::manifest) async fn ask_with_helm<T>(
     url: &str,
     request: impl Future<Output = Result<T, String>>,
 ) -> Result<T, Failure> {
-    let (scheme, host) = origin(url);
-    let has_proxy = ["HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"]
-        .iter()
-        .any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()));
-    // Other schemes belong to plugins.
-    if has_proxy || !["http", "https", "oci"].contains(&scheme) || host.starts_with('[') {
+    let (scheme, host) = scheme_and_host(url);
+    let is_plugin_scheme = !["http", "https", "oci"].contains(&scheme);
+    let is_ipv6_address = host.starts_with('[');
+    if has_proxy() || is_plugin_scheme || is_ipv6_address {
         return ask(url, request).await;
     }
-    let resolves = async {
-        tokio::net::lookup_host((host.split(':').next().unwrap_or_default(), 0)).await.is_ok()
-    };
+
+    let resolves = async { tokio::net::lookup_host((without_port(host), 0)).await.is_ok() };
     ask(url, unless_unresolved(&DNS_OUTAGE, host, resolves, request)).await
 }
 
-/// Repeats the error of the first failed lookup in place of a request to a host that does not
-/// resolve either.
+fn has_proxy() -> bool {
+    ["HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy"]
+        .iter()
+        .any(|name| std::env::var_os(name).is_some_and(|value| !value.is_empty()))
+}
+
+/// Makes a request, and records in `dns_outage` if the name server did not answer. After that, a
+/// request to a host that does not resolve is skipped and fails with the recorded error.
 async fn unless_unresolved<T>(
     dns_outage: &OnceLock<String>,
     host: &str,
@@ -95,44 +106,68 @@ async fn unless_unresolved<T>(
     {
         return Err(format!("Get \"https://{host}\": dial tcp: lookup: {reason}"));
     }
-    request.await.inspect_err(|error| {
-        if let Some(reason) = outage(host, error)
-            .filter(|reason| error.contains("dial tcp: lookup ") && reason != "no such host")
-        {
-            dns_outage.get_or_init(|| reason);
-        }
-    })
+
+    let response = request.await;
+    if let Err(error) = &response
+        && let Some(reason) = dns_outage_reason(host, error)
+    {
+        dns_outage.get_or_init(|| reason);
+    }
+    response
 }
 
-/// The scheme, and the host with its port. Git also takes `user@host:path` and `host/path`.
-fn origin(url: &str) -> (&str, &str) {
-    let (scheme, rest) =
-        url.split_once("://").unwrap_or((if url.contains('@') { "ssh" } else { "https" }, url));
+/// Returns the reason if an error says that the name server did not answer.
+fn dns_outage_reason(host: &str, error: &str) -> Option<String> {
+    let reason = outage_reason(host, error)?;
+    let is_dns_outage = error.contains("dial tcp: lookup ") && reason != "no such host";
+    is_dns_outage.then_some(reason)
+}
+
+/// Returns the scheme of a URL, and its host with the port. Git also accepts `user@host:path` and
+/// `host/path`.
+fn scheme_and_host(url: &str) -> (&str, &str) {
+    let default_scheme = if url.contains('@') { "ssh" } else { "https" };
+    let (scheme, rest) = url.split_once("://").unwrap_or((default_scheme, url));
     let authority = rest.split(['/', '?']).next().unwrap_or_default();
     let host = authority.rsplit('@').next().unwrap_or_default();
-    (
-        scheme,
-        host.rsplit_once(':')
-            .filter(|(_, port)| port.parse::<u16>().is_err())
-            .map_or(host, |(name, _)| name),
-    )
+    match host.rsplit_once(':') {
+        // The colon begins a path, not a port.
+        Some((name, suffix)) if suffix.parse::<u16>().is_err() => (scheme, name),
+        _ => (scheme, host),
+    }
 }
 
-/// The reason, if an error says that this host does not answer. An index may name an archive on
-/// another host.
-fn outage(host: &str, error: &str) -> Option<String> {
-    // Go reports a request without a response as `Get "URL": step: cause`.
-    let requests = ["Get \"", "Head \""]
-        .into_iter()
-        .filter_map(|start| error.split_once(start)?.1.split_once("\": "));
-    let mut causes =
-        requests.filter(|(url, _)| origin(url).1.ends_with(host)).map(|(_, cause)| cause);
-    let cause =
-        causes.next().and_then(|cause| cause.split(['\n', '\'', '"']).next()?.rsplit(": ").next());
-    let name = host.split(':').next().unwrap_or_default();
-    let known =
-        || NO_ANSWER.into_iter().find(|words| error.contains(words) && error.contains(name));
-    cause.or_else(known).or(error.contains(TIMED_OUT).then_some("timeout")).map(str::to_owned)
+fn without_port(host: &str) -> &str {
+    host.split(':').next().unwrap_or_default()
+}
+
+/// Returns the reason if an error says that this host does not answer. The error may be about
+/// another host, because a chart index may name an archive there.
+fn outage_reason(host: &str, error: &str) -> Option<String> {
+    if let Some(cause) = go_request_failure(host, error) {
+        return Some(cause.to_owned());
+    }
+    if error.contains(without_port(host))
+        && let Some(message) = NO_ANSWER.into_iter().find(|message| error.contains(message))
+    {
+        return Some(message.to_owned());
+    }
+    error.contains(TIMED_OUT).then(|| "timeout".to_owned())
+}
+
+/// Returns the cause from `Get "URL": step: cause`, if the URL is on this host. That is how Go
+/// reports a request without a response.
+fn go_request_failure<'e>(host: &str, error: &'e str) -> Option<&'e str> {
+    for method in ["Get \"", "Head \""] {
+        let Some((_, request)) = error.split_once(method) else { continue };
+        let Some((url, rest)) = request.split_once("\": ") else { continue };
+        let (_, request_host) = scheme_and_host(url);
+        if request_host.ends_with(host) {
+            let steps_and_cause = rest.split(['\n', '\'', '"']).next()?;
+            return steps_and_cause.rsplit(": ").next();
+        }
+    }
+    None
 }
 
 #[cfg(test)]
@@ -168,7 +203,7 @@ mod tests {
         #[case] error: &str,
         #[case] reason: Option<&str>,
     ) {
-        assert_eq!(outage("a.example", error).as_deref(), reason);
+        assert_eq!(outage_reason("a.example", error).as_deref(), reason);
     }
 
     #[rstest]
@@ -201,7 +236,7 @@ mod tests {
         let second =
             unless_unresolved(&known, "b.example", async { resolves }, async { Ok(()) }).await;
         assert_eq!(
-            second.err().map(|error| outage("b.example", &error).unwrap()).as_deref(),
+            second.err().map(|error| outage_reason("b.example", &error).unwrap()).as_deref(),
             reason
         );
     }
@@ -216,7 +251,7 @@ mod tests {
             path in "([/:][a-z]{1,4}/[a-z@:?=]{0,6})?",
         ) {
             let url = format!("{start}{host}{path}");
-            prop_assert_eq!(origin(&url).1, host);
+            prop_assert_eq!(scheme_and_host(&url).1, host);
         }
     }
 }

@@ -1,4 +1,6 @@
-//! Reads files with the patterns of `.gitignore`.
+//! Matches paths against files in the format of `.gitignore`, including Flux's `.sourceignore`.
+//!
+//! One use is to recognise a file of secrets that is missing only because git ignores it.
 
 use crate::{
     base::{
@@ -14,47 +16,55 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Follows the name of such a file of secrets in a remark.
+/// The remark on a missing file of secrets that git ignores. It follows the name of the file.
 pub(super) const LEFT_OUT: &str = "is missing and git ignores it; the secrets in it get stand-ins";
 
-/// The patterns of each file that has been read.
+/// Matches paths against ignore files, and caches the patterns of each file.
 #[derive(Default)]
 pub(super) struct Ignore(BTreeMap<PathBuf, Vec<Gitignore>>);
 
 impl Ignore {
-    /// Whether these files, the outermost first, leave a real path out.
-    pub(super) fn ignores(&mut self, lists: &[PathBuf], path: &Path, root: &Root) -> bool {
-        let verdict = |file: &PathBuf| {
-            let below = path.strip_prefix(root.real(&file.with_file_name(""))).ok()?;
-            let read = |file: &PathBuf| {
-                files::read_text(file, root).map(|text| parse(&text)).unwrap_or_default()
-            };
-            last_match(self.0.entry(file.clone()).or_insert_with_key(read), below)
-        };
-        lists.iter().rev().find_map(verdict).unwrap_or(false)
+    /// Whether the ignore files, listed outermost first, exclude a canonical path.
+    pub(super) fn ignores(&mut self, ignore_files: &[PathBuf], path: &Path, root: &Root) -> bool {
+        for file in ignore_files.iter().rev() {
+            let folder = root.real(&file.with_file_name(""));
+            let Ok(relative_path) = path.strip_prefix(folder) else { continue };
+            let patterns = self.0.entry(file.clone()).or_insert_with(|| read_patterns(file, root));
+            if let Some(is_excluded) = last_match(patterns, relative_path) {
+                return is_excluded;
+            }
+        }
+        false
     }
 }
 
-/// The nearest real folder above a missing file, and the file below that.
-fn located(file: &Path, root: &Root) -> Option<(PathBuf, PathBuf)> {
-    let file = files::normal(&std::path::absolute(file.under(root)).ok()?);
-    let folder = file.ancestors().find(|above| above.is_dir())?;
-    Some((root.real(folder), root.real(folder).join(file.strip_prefix(folder).ok()?)))
+/// The canonical location of a file that may not exist.
+struct FileLocation {
+    /// The nearest folder above the file that exists.
+    existing_folder: PathBuf,
+    path: PathBuf,
 }
 
-/// The `.gitignore` files that apply to a missing file, the outermost first.
+fn locate(file: &Path, root: &Root) -> Option<FileLocation> {
+    let file = files::normal(&std::path::absolute(file.under(root)).ok()?);
+    let folder = file.ancestors().find(|ancestor| ancestor.is_dir())?;
+    let existing_folder = root.real(folder);
+    let path = existing_folder.join(file.strip_prefix(folder).ok()?);
+    Some(FileLocation { existing_folder, path })
+}
+
+/// Returns the `.gitignore` files that apply to a file, outermost first. The file need not exist.
 pub(super) fn gitignores(file: &Path, root: &Root) -> Vec<PathBuf> {
-    let above = |folder: &PathBuf| {
-        folder.parent().filter(|_| !folder.join(".git").exists()).map(Path::to_owned)
-    };
-    let folders: Vec<PathBuf> =
-        std::iter::successors(located(file, root).map(|(folder, _)| folder), above).collect();
-    folders
-        .iter()
-        .rev()
-        .map(|folder| folder.join(".gitignore"))
-        .filter(|list| list.is_file())
-        .collect()
+    let Some(location) = locate(file, root) else { return Vec::new() };
+
+    let mut candidates = Vec::new();
+    for folder in location.existing_folder.ancestors() {
+        candidates.push(folder.join(".gitignore"));
+        if folder.join(".git").exists() {
+            break;
+        }
+    }
+    candidates.into_iter().rev().filter(|candidate| candidate.is_file()).collect()
 }
 
 /// Whether a file that `folder` needs is missing because git ignores it.
@@ -62,57 +72,72 @@ pub(super) fn is_left_out(folder: &Path, file: &Path, root: &Root) -> bool {
     !file.under(root).exists() && is_ignored(folder, file, root)
 }
 
-/// Whether git ignores a file, and not the `folder` that needs it. Git cannot be asked in the
-/// copies of `gate` and `fix`.
+/// Whether git ignores a file, but not the `folder` that needs it.
 pub(super) fn is_ignored(folder: &Path, file: &Path, root: &Root) -> bool {
-    let Some((_, whole)) = located(file, root) else { return false };
-    let (lists, mut ignore, folder) =
-        (gitignores(file, root), Ignore::default(), root.real(folder));
-    ignore.ignores(&lists, &whole, root) && !ignore.ignores(&lists, &folder, root)
-        || git::ignores(&folder, &whole)
+    let Some(FileLocation { path, .. }) = locate(file, root) else { return false };
+    let ignore_files = gitignores(file, root);
+    let folder = root.real(folder);
+
+    // We match the patterns ourselves, because git cannot be asked in the copies that `gate` and
+    // `fix` make.
+    let mut patterns = Ignore::default();
+    let is_ignored_by_patterns = patterns.ignores(&ignore_files, &path, root)
+        && !patterns.ignores(&ignore_files, &folder, root);
+    is_ignored_by_patterns || git::ignores(&folder, &path)
 }
 
-/// Whether the name of a file says that it holds secrets.
-pub(super) fn names_secrets(name: &str) -> bool {
-    let (folder, file) = name.rsplit_once('/').unwrap_or(("", name));
-    mentions(file, CREDENTIALS)
-        || file.split('.').any(|part| part == "env")
-        || mentions(folder.rsplit('/').next().unwrap_or(folder), &[Kind::Secret])
+/// Whether the name of a file, or of its folder, suggests that the file holds secrets.
+pub(super) fn names_secrets(path: &str) -> bool {
+    let (folder, file_name) = path.rsplit_once('/').unwrap_or(("", path));
+    let folder_name = folder.rsplit('/').next().unwrap_or(folder);
+    mentions(file_name, CREDENTIALS)
+        || file_name.split('.').any(|part| part == "env")
+        || mentions(folder_name, &[Kind::Secret])
 }
 
-/// One matcher for each valid line, because for Flux a later line about a folder overrides an
-/// earlier one about a file in it.
+/// Reads an ignore file. An unreadable file has no patterns.
+fn read_patterns(file: &Path, root: &Root) -> Vec<Gitignore> {
+    files::read_text(file, root).map(|text| parse(&text)).unwrap_or_default()
+}
+
+/// Builds a separate matcher for each valid line, because in Flux a later line about a folder
+/// overrides an earlier line about a file in that folder.
 fn parse(text: &str) -> Vec<Gitignore> {
     text.lines()
-        .filter(|line| {
-            line.len() <= LONGEST_PATTERN && !line.trim_matches(['!', '/', ' ']).is_empty()
-        })
-        .filter_map(matcher)
+        .filter(|line| line.len() <= LONGEST_PATTERN)
+        .filter(|line| !line.trim_matches(['!', '/', ' ']).is_empty())
+        .filter_map(build_matcher)
         .collect()
 }
 
-fn matcher(line: &str) -> Option<Gitignore> {
+fn build_matcher(line: &str) -> Option<Gitignore> {
     let line = literal_braces(line.trim_end());
     let mut builder = GitignoreBuilder::new(".");
     builder.add_line(None, &line).ok()?;
-    // All that is in a folder includes its kustomization, so the folder itself matches.
-    if let Some(folder) = line.strip_suffix("/**").filter(|_| !line.starts_with('#')) {
+
+    // `folder/**` includes the folder's kustomization, so the folder itself matches too.
+    if let Some(folder) = line.strip_suffix("/**")
+        && !line.starts_with('#')
+    {
         let negation = if folder.starts_with('!') { "!" } else { "" };
-        builder
-            .add_line(None, &format!("{negation}/{}", folder.trim_start_matches(['!', '/'])))
-            .ok()?;
+        let folder = folder.trim_start_matches(['!', '/']);
+        builder.add_line(None, &format!("{negation}/{folder}")).ok()?;
     }
     builder.build().ok()
 }
 
-/// Whether the last pattern that matches the path, or a folder above it, leaves the path out.
+/// Finds the last pattern that matches the path or a folder above it, and returns whether that
+/// pattern excludes the path. `None` if no pattern matches.
 fn last_match(patterns: &[Gitignore], path: &Path) -> Option<bool> {
-    let paths: Vec<_> = path.ancestors().filter(|path| !path.as_os_str().is_empty()).collect();
-    let mut matches = patterns
-        .iter()
-        .rev()
-        .flat_map(|pattern| paths.iter().map(|path| pattern.matched(path, true)));
-    matches.find(|found| !found.is_none()).map(|found| found.is_ignore())
+    for pattern in patterns.iter().rev() {
+        for ancestor in path.ancestors().filter(|ancestor| !ancestor.as_os_str().is_empty()) {
+            let matched = pattern.matched(ancestor, true);
+            if !matched.is_none() {
+                return Some(matched.is_ignore());
+            }
+        }
+    }
+    None
 }
 
 #[cfg(test)]

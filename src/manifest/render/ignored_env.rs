@@ -1,5 +1,5 @@
-//! Finds the values of env files that git ignores. Their owner keeps them out of the repository, so
-//! they stay out of the evidence.
+//! Finds the private values in env files that git ignores. The user keeps these values out of the
+//! repository, so they must stay out of the evidence too.
 
 use super::ignore::is_ignored;
 use crate::{
@@ -12,28 +12,35 @@ use crate::{
 };
 use std::{collections::BTreeMap, path::Path};
 
-/// Most shorter values are ports, names and switches, which reports need.
-const LONG: usize = 16;
+/// A value of this length counts as private even if it does not look random. Most shorter values
+/// are ports, names and switches, which reports need.
+const PRIVATE_LENGTH: usize = 16;
 
+/// Returns the values to redact from the git-ignored env files that a set reads.
 pub(super) fn private_values(set: &ManifestSet, root: &Root) -> Vec<String> {
-    let mut readers = BTreeMap::new();
+    let mut manifests_by_env_file = BTreeMap::new();
     for object in &set.objects {
-        readers.extend(env_files(object).into_iter().map(|file| (file, &object.place.file)));
+        for env_file in env_files(object) {
+            manifests_by_env_file.insert(env_file, &object.place.file);
+        }
     }
 
     let mut values = Vec::new();
-    for (file, reader) in readers.into_iter().filter(|(file, _)| file.under(root).is_file()) {
+    for (env_file, manifest) in manifests_by_env_file {
+        if !env_file.under(root).is_file() {
+            continue;
+        }
         // A file that cannot be read gave the set no value.
-        let text = files::read_text(file, root).unwrap_or_default();
+        let text = files::read_text(env_file, root).unwrap_or_default();
         let private: Vec<&str> = text.lines().flat_map(private_parts).collect();
-        if !private.is_empty() && is_ignored(&reader.with_file_name("."), file, root) {
+        if !private.is_empty() && is_ignored(&manifest.with_file_name("."), env_file, root) {
             values.extend(private.into_iter().map(str::to_owned));
         }
     }
     values
 }
 
-/// Those of a Compose service, or of a `configMapGenerator`.
+/// Returns the env files of a Compose service, or of a ConfigMap from a `configMapGenerator`.
 fn env_files(object: &Object) -> Vec<&Path> {
     if object.kind() != "ConfigMap" {
         return object.env_files().chain(object.own_env_files()).collect();
@@ -44,8 +51,10 @@ fn env_files(object: &Object) -> Vec<&Path> {
         .collect()
 }
 
-/// Readers differ in how they treat quotes, escapes and variables. The text between those is the
-/// same for all.
+/// Returns the private parts of the value on one line of an env file.
+///
+/// Programs differ in how they treat quotes, escapes and variables. The value is split at those,
+/// because the text between them is the same for all programs.
 fn private_parts(line: &str) -> Vec<&str> {
     let line = line.trim().trim_start_matches("export ");
     let Some((name, value)) = line.split_once(['=', ':']) else { return Vec::new() };
@@ -53,13 +62,16 @@ fn private_parts(line: &str) -> Vec<&str> {
         return Vec::new();
     }
 
-    let parts =
-        value.split(" #").flat_map(|part| part.split(['"', '\'', '\\', '$', '}'])).map(str::trim);
-    parts.filter(|part| is_private(name, part)).collect()
+    value
+        .split(" #")
+        .flat_map(|part| part.split(['"', '\'', '\\', '$', '}']))
+        .map(str::trim)
+        .filter(|part| is_private(name, part))
+        .collect()
 }
 
-/// Findings quote hosts, paths, options and the URLs of Redis. The passwords in those are found by
-/// their syntax.
+/// Whether to redact a value. Hosts, paths, options and Redis URLs stay readable, because findings
+/// quote them. The passwords inside those are recognised by their syntax.
 fn is_private(name: &str, value: &str) -> bool {
     if let Some((scheme, rest)) = value.split_once("://") {
         let has_path_or_login = rest.trim_end_matches('/').contains(['/', '?', '@']);
@@ -68,11 +80,9 @@ fn is_private(name: &str, value: &str) -> bool {
 
     let is_host =
         ["HOST", "ADDR", "SENTINEL", "NODES"].iter().any(|word| name.to_uppercase().contains(word));
-    let is_quoted_by_findings = is_host
-        || value.starts_with(['{', '.', '/'])
-        || value.starts_with("--")
-        || mentions_redis(value);
-    looks_random(value) || value.len() >= LONG && !is_quoted_by_findings
+    let is_path_or_option = value.starts_with(['{', '.', '/']) || value.starts_with("--");
+    let is_quoted_by_findings = is_host || is_path_or_option || mentions_redis(value);
+    looks_random(value) || (value.len() >= PRIVATE_LENGTH && !is_quoted_by_findings)
 }
 
 #[cfg(test)]

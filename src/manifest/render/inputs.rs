@@ -1,5 +1,7 @@
-//! Finds every file that can change what a deployment renders, through releases at any depth. It
-//! renders nothing, and in doubt a file counts.
+//! Finds every file that can change what a deployment renders.
+//!
+//! It follows kustomizations, charts and declared releases to any depth, and renders nothing. In
+//! doubt, a file counts as an input.
 
 use super::{
     kustomization::Kustomization,
@@ -12,7 +14,7 @@ use crate::{
         root::{Root, Under as _},
     },
     manifest::{
-        LoadOptions,
+        LoadOptions, Object,
         object::{files, json, yaml},
         redis::concern::is_of_tools,
     },
@@ -24,8 +26,8 @@ use std::{
     sync::Arc,
 };
 
-/// What Helm reads of a chart whose templates read no files themselves.
-const OF_HELM: [&str; 10] = [
+/// The files and folders that Helm reads in every chart. Templates may read more through `.Files`.
+const CHART_PARTS: [&str; 10] = [
     "Chart.yaml",
     "Chart.lock",
     "requirements.yaml",
@@ -38,8 +40,8 @@ const OF_HELM: [&str; 10] = [
     "crds",
 ];
 
-/// The fields by which Flux and Argo CD name files.
-const PATHS: [&str; 7] = [
+/// The fields in which Flux and Argo CD name files.
+const PATH_FIELDS: [&str; 7] = [
     "/spec/path",
     "/spec/components",
     "/spec/chart/spec/chart",
@@ -49,226 +51,280 @@ const PATHS: [&str; 7] = [
     "/spec/sources",
 ];
 
-/// The files that some paths lead to.
+/// The files that rendering some paths depends on.
 #[derive(Debug, Default)]
 pub(crate) struct Inputs {
     pub(crate) files: BTreeSet<PathBuf>,
-    /// Only rendering shows where one of them leads, as with a chart of Applications.
+    /// Whether there may be more inputs that only rendering would show, as with a chart that
+    /// produces Argo CD Applications.
     pub(crate) may_be_more: bool,
 }
 
-#[derive(Default)]
-struct Node {
-    own: Inputs,
-    next: Vec<PathBuf>,
+impl Inputs {
+    /// Returns the path and text of each file that mentions Redis.
+    pub(crate) fn texts_with_redis(&self, root: &Root) -> impl Iterator<Item = (&PathBuf, String)> {
+        self.files
+            .iter()
+            .filter_map(|file| Some((file, files::read_text(file, root).ok()?)))
+            .filter(|(_, text)| mentions_redis(text))
+    }
 }
 
-/// Which path leads to which, from the current folder. Each is read once.
+/// One file or folder in the [`InputGraph`].
+#[derive(Default)]
+struct InputNode {
+    /// The inputs that this path contributes itself.
+    own: Inputs,
+    /// The paths that it refers to, whose inputs count too.
+    references: Vec<PathBuf>,
+}
+
+/// Records which paths refer to which, so that each is read only once. Paths are relative to the
+/// current folder.
 pub(crate) struct InputGraph {
     options: LoadOptions,
     /// Nothing outside this folder is read.
     top: PathBuf,
-    nodes: BTreeMap<PathBuf, Node>,
+    nodes: BTreeMap<PathBuf, InputNode>,
     /// The releases as their files declare them, before any patch.
     pub(crate) releases: BTreeSet<Listed>,
 }
 
 impl InputGraph {
+    /// Creates an empty graph that reads nothing outside `top`.
     pub(crate) fn within(top: &Path, options: LoadOptions) -> Self {
         Self { top: top.to_owned(), options, nodes: BTreeMap::new(), releases: BTreeSet::new() }
     }
 
+    /// Returns the inputs of these paths and of everything that they refer to.
     pub(crate) fn inputs(&mut self, paths: &[PathBuf]) -> Inputs {
-        let (mut inputs, mut seen, mut open) = (Inputs::default(), BTreeSet::new(), paths.to_vec());
-        while let Some(path) = open.pop().map(|path| files::normal(&path)) {
-            if !seen.insert(path.clone()) {
+        let mut inputs = Inputs::default();
+        let mut visited = BTreeSet::new();
+        let mut pending = paths.to_vec();
+        while let Some(path) = pending.pop() {
+            let path = files::normal(&path);
+            if !visited.insert(path.clone()) {
                 continue;
             }
-            let node = self.nodes.remove(&path).unwrap_or_else(|| self.read(&path));
+
+            let node = self.nodes.remove(&path).unwrap_or_else(|| self.read_node(&path));
             inputs.files.extend(node.own.files.iter().cloned());
             inputs.may_be_more |= node.own.may_be_more;
-            open.extend_from_slice(&node.next);
+            pending.extend_from_slice(&node.references);
             self.nodes.insert(path, node);
         }
         inputs
     }
 
+    /// Returns the inputs of one release.
     pub(crate) fn of_release(&mut self, release: &Listed) -> Inputs {
         let mut inputs = self.inputs(&release.folders);
-        inputs.files.extend(
-            release.files.iter().cloned().flat_map(|path| with_target(path, self.options.root())),
-        );
+        for file in &release.files {
+            inputs.files.extend(with_link_target(file.clone(), self.options.root()));
+        }
         inputs
     }
 
-    fn read(&mut self, path: &Path) -> Node {
-        let here = Path::new(".").join(path);
-        let Some(real) = here
-            .under(self.options.root())
-            .canonicalize()
-            .ok()
-            .filter(|real| real.starts_with(&self.top))
-        else {
-            return Node::default();
+    fn read_node(&mut self, path: &Path) -> InputNode {
+        let explicit_path = Path::new(".").join(path);
+        let Ok(canonical) = explicit_path.under(self.options.root()).canonicalize() else {
+            return InputNode::default();
         };
-        let mut node =
-            if real.is_dir() { of_folder(&here, self.options.root()) } else { self.of_file(path) };
-        node.next.extend(with_target(here, self.options.root()));
-        node.own.files.extend(
-            path.ancestors()
-                .filter(|above| above.under(self.options.root()).is_symlink())
-                .map(Path::to_owned),
-        );
+        if !canonical.starts_with(&self.top) {
+            return InputNode::default();
+        }
+
+        let mut node = if canonical.is_dir() {
+            read_folder(&explicit_path, self.options.root())
+        } else {
+            self.read_file(path)
+        };
+
+        let root = self.options.root();
+        node.references.extend(with_link_target(explicit_path, root));
+        let links = path.ancestors().filter(|ancestor| ancestor.under(root).is_symlink());
+        node.own.files.extend(links.map(Path::to_owned));
         node
     }
 
-    fn of_file(&mut self, file: &Path) -> Node {
+    /// Reads the node of a file, and records the releases that the file declares.
+    fn read_file(&mut self, file: &Path) -> InputNode {
         let root = self.options.root();
-        let (mut node, mut releases) = (Node::default(), Vec::new());
+        let mut node = InputNode::default();
         node.own.files.insert(file.to_owned());
+
         // Loading reports a file that cannot be read.
         let text = files::read_text(file, root).unwrap_or_default();
-        if let Some(Ok(Some(kustomization))) = files::is_kustomization_file(file)
-            .then(|| Kustomization::read(&file.with_file_name(""), root))
+        let mut releases = Vec::new();
+        if files::is_kustomization_file(file)
+            && let Ok(Some(kustomization)) = Kustomization::read(&file.with_file_name(""), root)
         {
-            let file_of = |path: PathBuf| {
-                if path.under(root).is_file() {
-                    Some(path)
-                } else {
-                    files::kustomization_in(&path, root)
-                }
-            };
-            node.next.extend(kustomization.references().into_iter().filter_map(file_of));
+            node.references = referenced_files(&kustomization, root);
             releases = of_kustomization(&kustomization, &self.options.trust);
-            let patches = kustomization.patches().into_iter().map(|patch| patch.object.json);
-            node.own.may_be_more = patches
-                .chain([kustomization.object.json["replacements"].clone()])
-                .any(|patch| redirects(&patch));
+            node.own.may_be_more = kustomization_may_redirect(&kustomization);
         } else if is_helmfile(file) {
             releases = declared(&[], &[file.to_owned()], &self.options);
         } else if may_declare(&text) {
             let objects = yaml::documents(&text, &Arc::new(file.to_owned()));
             releases = declared(&objects, &[], &self.options);
-            let mut patches =
-                objects.iter().flat_map(|object| json::list(&object.json, "/spec/patches"));
-            node.own.may_be_more = patches.any(|entry| {
-                yaml::embedded(json::text(entry, "/patch")).is_some_and(|patch| redirects(&patch))
-            }) || objects.iter().any(|object| {
-                PATHS
-                    .iter()
-                    .filter_map(|field| object.at(field))
-                    .any(|path| path.to_string().contains("${"))
-            });
+            node.own.may_be_more = objects.iter().any(has_redirecting_patch)
+                || objects.iter().any(has_variable_in_path);
         }
+
         for release in releases {
             let listed = release.listed(&[]);
-            node.own.files.extend(
-                release
-                    .referred_files()
-                    .chain(listed.files.iter().cloned())
-                    .flat_map(|path| with_target(path, root)),
-            );
-            node.next.extend_from_slice(&listed.folders);
+            for path in release.referred_files().chain(listed.files.iter().cloned()) {
+                node.own.files.extend(with_link_target(path, root));
+            }
+            node.references.extend_from_slice(&listed.folders);
             self.releases.insert(listed);
         }
         node
     }
 }
 
-/// Git names the target of a link as changed.
-fn with_target(path: PathBuf, root: &Root) -> impl Iterator<Item = PathBuf> {
-    let target = root
-        .folder()
-        .and_then(|current| Ok(files::relative(&current, &path.under(root).canonicalize()?)));
-    target.into_iter().chain([path])
+/// Returns a path with its symbolic links resolved, if it exists, and then the path itself. Git
+/// reports the target of a link as changed, not the link.
+fn with_link_target(path: PathBuf, root: &Root) -> Vec<PathBuf> {
+    if let Ok(current_folder) = root.folder()
+        && let Ok(target) = path.under(root).canonicalize()
+    {
+        return vec![files::relative(&current_folder, &target), path];
+    }
+    vec![path]
+}
+
+/// Returns the files that a kustomization refers to. A folder is represented by its kustomization
+/// file.
+fn referenced_files(kustomization: &Kustomization, root: &Root) -> Vec<PathBuf> {
+    let mut referenced = Vec::new();
+    for path in kustomization.references() {
+        if path.under(root).is_file() {
+            referenced.push(path);
+        } else if let Some(file) = files::kustomization_in(&path, root) {
+            referenced.push(file);
+        }
+    }
+    referenced
+}
+
+/// Whether the patches or replacements of a kustomization may point a release to other files.
+fn kustomization_may_redirect(kustomization: &Kustomization) -> bool {
+    kustomization.patches().iter().any(|patch| may_redirect(&patch.object.json))
+        || may_redirect(&kustomization.object.json["replacements"])
+}
+
+/// Whether an object's `spec.patches` may point a release to other files.
+fn has_redirecting_patch(object: &Object) -> bool {
+    json::list(&object.json, "/spec/patches")
+        .iter()
+        .filter_map(|entry| yaml::embedded(json::text(entry, "/patch")))
+        .any(|patch| may_redirect(&patch))
+}
+
+fn has_variable_in_path(object: &Object) -> bool {
+    PATH_FIELDS
+        .iter()
+        .filter_map(|field| object.at(field))
+        .any(|path| path.to_string().contains("${"))
 }
 
 /// Whether a patch or a replacement may point a release to other files.
-fn redirects(patch: &Value) -> bool {
+fn may_redirect(patch: &Value) -> bool {
+    // A replacement writes `spec.path` where a JSON patch writes `/spec/path`.
     let text = patch.to_string().replace("\"spec.", "\"/spec.").replace('.', "/");
-    PATHS.iter().any(|field| patch.pointer(field).is_some() || text.contains(&format!("\"{field}")))
+    PATH_FIELDS
+        .iter()
+        .any(|field| patch.pointer(field).is_some() || text.contains(&format!("\"{field}")))
 }
 
-fn of_folder(folder: &Path, root: &Root) -> Node {
+fn read_folder(folder: &Path, root: &Root) -> InputNode {
     let kustomization = files::kustomization_in(folder, root);
-    let mut node = if folder.join("Chart.yaml").under(root).is_file() {
-        of_chart(folder, root)
-    } else {
-        Node::default()
-    };
-    if kustomization.is_none() && node.own.files.is_empty() {
-        node.next.extend(entries(folder, root).filter(|path| {
-            path.ends_with(SOURCE_IGNORE)
-                || path.under(root).is_dir() && !path.under(root).is_symlink()
-                || [path, &path.with_extension("")].iter().any(|name| files::is_manifest_name(name))
-        }));
+    let is_chart = folder.join("Chart.yaml").under(root).is_file();
+    let mut node = if is_chart { read_chart(folder, root) } else { InputNode::default() };
+
+    if let Some(kustomization) = kustomization {
+        node.references.push(kustomization);
+    } else if node.own.files.is_empty() {
+        let entries = folder_entries(folder, root);
+        node.references.extend(entries.filter(|path| is_input_of_plain_folder(path, root)));
     }
-    node.next.extend(kustomization);
     node
 }
 
-fn of_chart(chart: &Path, root: &Root) -> Node {
-    let mut own: Vec<PathBuf> =
-        OF_HELM.iter().flat_map(|name| files_below(&chart.join(name), root)).collect();
-    let texts: Vec<String> =
-        own.iter().filter_map(|file| files::read_text(file, root).ok()).collect();
-    let read: BTreeSet<&str> =
-        texts.iter().flat_map(|text| text.split(".Files").skip(1)).map(path_of_call).collect();
-    own.extend(read.into_iter().flat_map(|path| files_below(&chart.join(path), root)));
-    let declares = |text: &String| {
-        may_declare(text)
-            && ["Application", "HelmRelease", "Kustomization"]
-                .iter()
-                .any(|kind| text.contains(kind))
-    };
-    let links = own.iter().filter(|file| file.under(root).is_symlink());
-    let may_be_more =
-        texts.iter().any(declares) || links.clone().any(|link| link.under(root).is_dir());
-    let next = Release::folders_of(chart, root).into_iter().chain(links.cloned()).collect();
-    Node {
-        own: Inputs { files: own.iter().map(|file| files::normal(file)).collect(), may_be_more },
-        next,
+/// Whether an entry counts as an input of a folder that is neither a chart nor a kustomization.
+fn is_input_of_plain_folder(path: &Path, root: &Root) -> bool {
+    if path.ends_with(SOURCE_IGNORE) {
+        return true;
     }
+    let is_subfolder = path.under(root).is_dir() && !path.under(root).is_symlink();
+    is_subfolder
+        || files::is_manifest_name(path)
+        || files::is_manifest_name(&path.with_extension(""))
 }
 
-/// The file or folder that a template reads, from the text after `.Files`; empty, and so the whole
-/// chart, unless that is a plain string.
+fn read_chart(chart: &Path, root: &Root) -> InputNode {
+    let mut chart_files: Vec<PathBuf> =
+        CHART_PARTS.iter().flat_map(|name| files_below(&chart.join(name), root)).collect();
+    let texts: Vec<String> =
+        chart_files.iter().filter_map(|file| files::read_text(file, root).ok()).collect();
+
+    let calls = texts.iter().flat_map(|text| text.split(".Files").skip(1));
+    let read_by_templates: BTreeSet<&str> = calls.map(path_of_call).collect();
+    for path in read_by_templates {
+        chart_files.extend(files_below(&chart.join(path), root));
+    }
+
+    let links: Vec<PathBuf> =
+        chart_files.iter().filter(|file| file.under(root).is_symlink()).cloned().collect();
+    let may_be_more = texts.iter().any(|text| may_render_release(text))
+        || links.iter().any(|link| link.under(root).is_dir());
+
+    let files = chart_files.iter().map(|file| files::normal(file)).collect();
+    let mut references = Release::folders_of(chart, root);
+    references.extend(links);
+    InputNode { own: Inputs { files, may_be_more }, references }
+}
+
+/// Whether a file of a chart may render a release of Flux or Argo CD.
+fn may_render_release(text: &str) -> bool {
+    may_declare(text)
+        && ["Application", "HelmRelease", "Kustomization"].iter().any(|kind| text.contains(kind))
+}
+
+/// Returns the file or folder that a template reads, given the text after `.Files`. Unless the
+/// argument is a string literal, the result is empty, which stands for the whole chart.
 fn path_of_call(call: &str) -> &str {
     let argument = [".Get \"", ".GetBytes \"", ".Lines \"", ".Glob \""]
         .iter()
         .find_map(|start| call.strip_prefix(*start));
-    let path = argument
-        .and_then(|rest| rest.split('"').next())
-        .filter(|path| !path.starts_with('/') && !path.contains(".."))
-        .unwrap_or("");
+    let Some(argument) = argument else { return "" };
+    let path = argument.split('"').next().unwrap_or_default();
+    if path.starts_with('/') || path.contains("..") {
+        return "";
+    }
+
+    // A glob stands for the folder above its first wildcard.
     match path.find(['*', '?', '[', '{', '\\']) {
-        Some(pattern) => path[..pattern].rsplit_once('/').map_or("", |(folder, _)| folder),
+        Some(wildcard) => path[..wildcard].rsplit_once('/').map_or("", |(folder, _)| folder),
         None => path,
     }
 }
 
-fn entries(folder: &Path, root: &Root) -> impl Iterator<Item = PathBuf> {
-    let entries = root.entries(folder).into_iter().flatten();
+/// Returns the entries of a folder, except those that belong to development tools.
+fn folder_entries(folder: &Path, root: &Root) -> impl Iterator<Item = PathBuf> {
+    let entries = root.entries(folder).unwrap_or_default().into_iter();
     entries.filter(|path| !is_of_tools(&path.file_name().unwrap_or_default().to_string_lossy()))
 }
 
-/// A link counts as a file.
+/// Returns all files at or below a path. A symbolic link counts as a file.
 pub(crate) fn files_below(path: &Path, root: &Root) -> Vec<PathBuf> {
     match path.under(root).symlink_metadata() {
-        Ok(about) if about.is_dir() => {
-            entries(path, root).flat_map(|entry| files_below(&entry, root)).collect()
+        Ok(metadata) if metadata.is_dir() => {
+            folder_entries(path, root).flat_map(|entry| files_below(&entry, root)).collect()
         }
         Ok(_) => vec![path.to_owned()],
         Err(_) => Vec::new(),
-    }
-}
-
-impl Inputs {
-    /// The texts of the files that name a Redis.
-    pub(crate) fn texts_with_redis(&self, root: &Root) -> impl Iterator<Item = (&PathBuf, String)> {
-        self.files.iter().filter_map(|file| {
-            Some((file, files::read_text(file, root).ok().filter(|text| mentions_redis(text))?))
-        })
     }
 }
 

@@ -1,4 +1,6 @@
-//! Reads a user's kustomization file to find sources in it; kustomize alone decides what it means.
+//! Reads a user's kustomization file to find the files, folders and patches that it refers to.
+//!
+//! Nothing is rendered here. Only kustomize decides what a kustomization means.
 
 use crate::{
     base::{
@@ -25,11 +27,18 @@ use std::{
 /// The fields that list files and other kustomizations.
 pub(in crate::manifest) const RESOURCES: [&str; 3] = ["/resources", "/bases", "/components"];
 
+/// The fields whose entries kustomize loads from a file, a folder or a URL.
+const LOADED_FIELDS: [&str; 6] =
+    ["resources", "bases", "components", "generators", "transformers", "validators"];
+
+/// A string of this length or more is not taken for a path.
+const PATH_LENGTH_LIMIT: usize = 1024;
+
 /// A kustomization file.
 #[derive(Clone, Debug)]
 pub(in crate::manifest) struct Kustomization {
     pub(in crate::manifest) folder: PathBuf,
-    /// What is written in it; of the whole only the file is the place.
+    /// The content of the file. Its own location is the whole file, without a line.
     pub(in crate::manifest) object: Object,
     pub(in crate::manifest) root: Root,
 }
@@ -37,44 +46,53 @@ pub(in crate::manifest) struct Kustomization {
 /// A document that changes objects: a partial object, or a list of JSON 6902 operations.
 #[derive(Debug)]
 pub(in crate::manifest) struct Patch {
-    /// Empty where any kind is meant.
+    /// The kind of its target. Empty for any kind.
     kind: String,
-    /// Empty where any name is meant.
+    /// The name of its target. Empty for any name.
     name: String,
     pub(in crate::manifest) object: Object,
 }
 
+/// The YAML text of one entry in a kustomization's list of patches.
+struct PatchText {
+    content: String,
+    file: Arc<PathBuf>,
+    /// The number of lines in `file` above the text. It is 0 if the patch has a file of its own.
+    lines_above: u64,
+}
+
 impl Kustomization {
-    /// The kustomization of a folder; `None` where there is none, or where it is no YAML, which
-    /// kustomize then says.
+    /// Reads the kustomization of a folder. `None` if there is none, or if it is not YAML, which
+    /// kustomize reports later.
     pub(in crate::manifest) fn read(
         folder: &Path,
         root: &Root,
     ) -> Result<Option<Self>, ManifestError> {
         let Some(file) = files::kustomization_in(folder, root) else { return Ok(None) };
         let place = Place::of_file(files::normal(&file));
-        let written =
-            yaml::documents(&files::read_text(&file, root)?, &place.file).into_iter().next();
-        Ok(written.map(|written| Self {
+        let documents = yaml::documents(&files::read_text(&file, root)?, &place.file);
+        let Some(document) = documents.into_iter().next() else { return Ok(None) };
+        Ok(Some(Self {
             folder: folder.to_owned(),
-            object: Object { place, ..written },
+            object: Object { place, ..document },
             root: root.clone(),
         }))
     }
 
+    /// Returns `edited` as the kustomization of the folder, or else reads the folder's own.
     pub(in crate::manifest) fn read_unless(
         folder: &Path,
         edited: Option<&Self>,
         root: &Root,
     ) -> Result<Option<Self>, ManifestError> {
-        edited.map_or_else(
-            || Self::read(folder, root),
-            |edited| Ok(Some(Self { folder: folder.to_owned(), ..edited.clone() })),
-        )
+        match edited {
+            Some(edited) => Ok(Some(Self { folder: folder.to_owned(), ..edited.clone() })),
+            None => Self::read(folder, root),
+        }
     }
 
-    /// All kustomizations that one refers to, itself first, then depth first in the order of the
-    /// text.
+    /// Reads the kustomization of a folder, followed by all those that it builds on: depth first,
+    /// in the order in which they are listed.
     pub(in crate::manifest) fn read_all(
         folder: &Path,
         root: &Root,
@@ -82,20 +100,22 @@ impl Kustomization {
         Self::read_all_from(folder, None, root)
     }
 
-    /// The same, with `edited` in the place of the folder's own.
+    /// Like [`Self::read_all`], with `edited` in place of the folder's own kustomization.
     pub(in crate::manifest) fn read_all_from(
         folder: &Path,
         mut edited: Option<&Self>,
         root: &Root,
     ) -> Result<Vec<Self>, ManifestError> {
-        let mut found: Vec<Self> = Vec::new();
+        let mut kustomizations: Vec<Self> = Vec::new();
         traverse(folder, root, |folder| {
-            let kustomization = Self::read_unless(folder, edited.take(), root)?;
-            let bases = kustomization.iter().flat_map(Self::bases).collect();
-            found.extend(kustomization);
+            let Some(kustomization) = Self::read_unless(folder, edited.take(), root)? else {
+                return Ok(Vec::new());
+            };
+            let bases = kustomization.bases();
+            kustomizations.push(kustomization);
             Ok(bases)
         })?;
-        Ok(found)
+        Ok(kustomizations)
     }
 
     fn resources(&self) -> impl Iterator<Item = &str> {
@@ -105,141 +125,213 @@ impl Kustomization {
             .filter_map(Value::as_str)
     }
 
-    /// The folders that it builds on.
+    /// Returns the folders that this kustomization builds on.
     pub(in crate::manifest) fn bases(&self) -> Vec<PathBuf> {
         self.resources()
-            .map(|way| files::normal(&self.folder.join(way)))
+            .map(|resource| files::normal(&self.folder.join(resource)))
             .filter(|path| Path::new(".").join(path).under(&self.root).is_dir())
             .collect()
     }
 
-    /// The first resource that kustomize fetches, and its line.
+    /// Returns the URL and location of the first resource that kustomize has to download.
     pub(in crate::manifest) fn remote_base(&self) -> Option<(&str, Place)> {
-        let entries = RESOURCES.into_iter().flat_map(|field| self.object.items_at(field));
-        let mut ways = entries.filter_map(|(at, way)| Some((way.as_str()?, at)));
-        ways.find(|(way, _)| way.contains(':') || way.starts_with("github.com"))
-            .map(|(way, at)| (way, self.object.place_of(&at)))
+        for field in RESOURCES {
+            for (at, entry) in self.object.items_at(field) {
+                let Some(resource) = entry.as_str() else { continue };
+                if resource.contains(':') || resource.starts_with("github.com") {
+                    return Some((resource, self.object.place_of(&at)));
+                }
+            }
+        }
+        None
     }
 
-    /// Checks what kustomize is about to read: no file may exceed the limits of YAML, and an
-    /// untrusted change stays in its repository.
+    /// Checks everything that kustomize is about to read: no file may exceed the limits for YAML,
+    /// and an untrusted change may not reach outside its repository.
     pub(in crate::manifest) fn check_references(
         folder: &Path,
         mut edited: Option<&Self>,
         trust: &Trust,
     ) -> Result<(), ManifestError> {
-        let root = trust.root();
-        traverse(&files::normal(folder), root, |folder| {
-            let mut folders = Vec::new();
-            files::kustomization_in(folder, root)
-                .iter()
-                .try_for_each(|file| check_size(file, root))?;
-            let Some(kustomization) = Self::read_unless(folder, edited.take(), root)? else {
-                return Ok(folders);
-            };
-            let fields =
-                ["resources", "bases", "components", "generators", "transformers", "validators"];
-            for (at, entry) in
-                fields.iter().flat_map(|field| kustomization.object.items_at(&format!("/{field}")))
-            {
-                let written = entry.as_str().unwrap_or_default();
-                let path = files::normal(&folder.join(written));
-                // Kustomize fetches anything that is no file, with the logins of this machine.
-                let is_remote = !path.under(root).exists()
-                    && !written.contains('\n')
-                    && (written.contains(':') || written.contains("github.com"));
-                if !(if is_remote {
-                    trust.admits_reference(repository_of(written))
-                } else {
-                    trust.admits_path(&path)
-                }) {
-                    let place = kustomization.object.place_of(&at);
-                    return Err(ManifestError::Outside {
-                        place,
-                        words: trust.refuse_path(Path::new(written)),
-                    });
-                }
-                folders.extend(path.under(root).is_dir().then_some(path));
-            }
-            kustomization
-                .references()
-                .iter()
-                .filter(|path| path.under(root).is_file() && trust.is_inside(path))
-                .try_for_each(|path| check_size(path, root))?;
-            Ok(folders)
+        traverse(&files::normal(folder), trust.root(), |folder| {
+            Self::check_folder(folder, edited.take(), trust)
         })
     }
 
-    /// Every file and folder that any word in it leads to.
+    /// Checks the kustomization of one folder, and returns the folders to check next.
+    fn check_folder(
+        folder: &Path,
+        edited: Option<&Self>,
+        trust: &Trust,
+    ) -> Result<Vec<PathBuf>, ManifestError> {
+        let root = trust.root();
+        if let Some(file) = files::kustomization_in(folder, root) {
+            check_size(&file, root)?;
+        }
+        let Some(kustomization) = Self::read_unless(folder, edited, root)? else {
+            return Ok(Vec::new());
+        };
+
+        let mut next_folders = Vec::new();
+        for field in LOADED_FIELDS {
+            for (at, entry) in kustomization.object.items_at(&format!("/{field}")) {
+                let reference = entry.as_str().unwrap_or_default();
+                let path = files::normal(&folder.join(reference));
+                if !is_admitted(reference, &path, trust) {
+                    return Err(ManifestError::Outside {
+                        place: kustomization.object.place_of(&at),
+                        words: trust.refuse_path(Path::new(reference)),
+                    });
+                }
+                if path.under(root).is_dir() {
+                    next_folders.push(path);
+                }
+            }
+        }
+
+        for path in kustomization.references() {
+            if path.under(root).is_file() && trust.is_inside(&path) {
+                check_size(&path, root)?;
+            }
+        }
+        Ok(next_folders)
+    }
+
+    /// Returns every existing file and folder that any string in this kustomization names, either
+    /// as a whole or in the form `key=path`.
     pub(in crate::manifest) fn references(&self) -> BTreeSet<PathBuf> {
-        let mut words = Vec::new();
-        every_text(&self.object.json, &mut words);
-        let both = words
-            .iter()
-            .flat_map(|word| [Some(*word), word.split_once('=').map(|(_, path)| path)])
-            .flatten();
-        both.filter(|word| !word.is_empty() && word.len() < 1024 && !word.contains('\n'))
-            .map(|word| files::normal(&self.folder.join(word)))
-            .filter(|path| *path != files::normal(&self.folder) && path.under(&self.root).exists())
+        let mut strings = Vec::new();
+        every_text(&self.object.json, &mut strings);
+
+        let mut candidates = Vec::new();
+        for string in strings {
+            candidates.push(string);
+            if let Some((_key, path)) = string.split_once('=') {
+                candidates.push(path);
+            }
+        }
+
+        let own_folder = files::normal(&self.folder);
+        candidates
+            .into_iter()
+            .filter(|candidate| may_be_path(candidate))
+            .map(|candidate| files::normal(&self.folder.join(candidate)))
+            .filter(|path| *path != own_folder && path.under(&self.root).exists())
             .collect()
     }
 
-    /// Its patches, outer and inner, with places in the files that hold them. A patch that cannot
-    /// be read is left out: kustomize has accepted it.
+    /// Returns the patches, whether inline or in files of their own, with their locations. A patch
+    /// that we cannot read is left out, because kustomize has accepted it.
     pub(in crate::manifest) fn patches(&self) -> Vec<Patch> {
         let mut patches = Vec::new();
         for field in ["/patches", "/patchesStrategicMerge", "/patchesJson6902"] {
             for (at, entry) in self.object.items_at(field) {
-                let bare = entry.as_str();
-                let inline =
-                    entry["patch"].as_str().or_else(|| bare.filter(|text| text.contains('\n')));
-                let (content, file, above) = if let Some(inline) = inline {
-                    let key = if bare.is_some() { at } else { format!("{at}/patch") };
-                    let Place { file, line, .. } = self.object.place_of(&key);
-                    // A text of one line stands beside its key.
-                    (inline.to_owned(), file, line.saturating_sub((!inline.contains('\n')).into()))
-                } else {
-                    let Some(way) = entry["path"].as_str().or(bare) else { continue };
-                    let file = files::normal(&self.folder.join(way));
-                    let Ok(content) = files::read_text(&file, &self.root) else { continue };
-                    (content, Arc::new(file), 0)
-                };
-                for mut object in yaml::documents(&content, &file) {
-                    if above > 0 {
-                        // Inside a block scalar only the line is known: the text begins below its
-                        // key, with an indent that is gone.
-                        object
-                            .places
-                            .values_mut()
-                            .for_each(|place| (place.line, place.column) = (place.line + above, 0));
-                    }
-                    let (kind, name) = match entry.get("target") {
-                        Some(target) => (text(target, "/kind"), text(target, "/name")),
-                        None => (object.kind(), object.name()),
-                    };
-                    patches.push(Patch { kind: kind.to_owned(), name: name.to_owned(), object });
+                let Some(patch_text) = self.patch_text(&at, entry) else { continue };
+                for document in patch_text.documents() {
+                    patches.push(Patch::new(entry, document));
                 }
             }
         }
         patches
     }
+
+    /// Returns the text of the patch entry at the pointer `at`, or `None` if it cannot be read.
+    fn patch_text(&self, at: &str, entry: &Value) -> Option<PatchText> {
+        if let Some(patch) = entry["patch"].as_str() {
+            return Some(PatchText::inline(patch, self.object.place_of(&format!("{at}/patch"))));
+        }
+        if let Some(patch) = entry.as_str()
+            && patch.contains('\n')
+        {
+            return Some(PatchText::inline(patch, self.object.place_of(at)));
+        }
+
+        let path = entry["path"].as_str().or(entry.as_str())?;
+        let file = files::normal(&self.folder.join(path));
+        let content = files::read_text(&file, &self.root).ok()?;
+        Some(PatchText { content, file: Arc::new(file), lines_above: 0 })
+    }
 }
 
-/// A remote base without its `?ref=`, so that a change may pick another version of it.
-fn repository_of(url: &str) -> &str {
+impl PatchText {
+    /// A patch that is written in the kustomization itself, under the key at this location.
+    fn inline(content: &str, key: Place) -> Self {
+        // A text of several lines begins below its key. A single line stands beside it.
+        let lines_above =
+            if content.contains('\n') { key.line } else { key.line.saturating_sub(1) };
+        Self { content: content.to_owned(), file: key.file, lines_above }
+    }
+
+    fn documents(&self) -> Vec<Object> {
+        let mut documents = yaml::documents(&self.content, &self.file);
+        if self.lines_above > 0 {
+            for place in documents.iter_mut().flat_map(|document| document.places.values_mut()) {
+                place.line += self.lines_above;
+                // The column is unknown, because a block scalar loses its indentation.
+                place.column = 0;
+            }
+        }
+        documents
+    }
+}
+
+impl Patch {
+    /// The patch is for the entry's `target`, or else for the object with its own kind and name.
+    fn new(entry: &Value, object: Object) -> Self {
+        let (kind, name) = match entry.get("target") {
+            Some(target) => (text(target, "/kind"), text(target, "/name")),
+            None => (object.kind(), object.name()),
+        };
+        Self { kind: kind.to_owned(), name: name.to_owned(), object }
+    }
+
+    /// Whether the patch may apply to an object. The name of a target can be a regular expression,
+    /// which is assumed to match.
+    pub(in crate::manifest) fn may_touch(&self, kind: &str, name: &str) -> bool {
+        let is_pattern =
+            self.name.contains(|c: char| !(c.is_alphanumeric() || matches!(c, '-' | '.')));
+        let kind_matches = self.kind.is_empty() || self.kind == kind;
+        let name_matches = self.name.is_empty() || is_pattern || name.contains(&self.name);
+        kind_matches && name_matches
+    }
+}
+
+fn may_be_path(string: &str) -> bool {
+    !string.is_empty() && string.len() < PATH_LENGTH_LIMIT && !string.contains('\n')
+}
+
+/// Whether kustomize may load a reference. `path` is the reference taken as a local path.
+fn is_admitted(reference: &str, path: &Path, trust: &Trust) -> bool {
+    // Kustomize downloads anything that is not a file, with the credentials of this machine.
+    let looks_like_url =
+        !reference.contains('\n') && (reference.contains(':') || reference.contains("github.com"));
+    if !path.under(trust.root()).exists() && looks_like_url {
+        trust.admits_reference(without_query(reference))
+    } else {
+        trust.admits_path(path)
+    }
+}
+
+/// Removes the `?ref=` of a remote base, so that a change may pick another version of that base.
+fn without_query(url: &str) -> &str {
     url.split('?').next().unwrap_or(url)
 }
 
-/// Refuses a YAML file whose aliases expand beyond the limits. Kustomize reports every other
-/// mistake.
+/// Refuses a YAML file that is too large, or whose aliases expand beyond the limits. Kustomize
+/// reports every other mistake.
 fn check_size(file: &Path, root: &Root) -> Result<(), ManifestError> {
     let text = match files::read_text(file, root) {
-        Ok(text) if text.contains('&') && text.contains('*') => text,
-        Err(large @ ManifestError::TooLarge { .. }) if files::is_manifest_name(file) => {
-            return Err(large);
+        Ok(text) => text,
+        Err(error @ ManifestError::TooLarge { .. }) if files::is_manifest_name(file) => {
+            return Err(error);
         }
-        _ => return Ok(()),
+        Err(_) => return Ok(()),
     };
+
+    let may_have_aliases = text.contains('&') && text.contains('*');
+    if !may_have_aliases {
+        return Ok(());
+    }
     match yaml::read(&text, &Arc::new(files::normal(file))) {
         Err(error) if error.words.contains("more than ") => {
             Err(ManifestError::NotYaml { place: error.place, words: error.words })
@@ -248,62 +340,57 @@ fn check_size(file: &Path, root: &Root) -> Result<(), ManifestError> {
     }
 }
 
-impl Patch {
-    /// Whether the patch may be meant for an object; a target's name is a regular expression, which
-    /// is taken to match.
-    pub(in crate::manifest) fn may_touch(&self, kind: &str, name: &str) -> bool {
-        let is_pattern =
-            self.name.contains(|c: char| !(c.is_alphanumeric() || matches!(c, '-' | '.')));
-        (self.kind.is_empty() || self.kind == kind)
-            && (self.name.is_empty()
-                || is_pattern
-                || self.name == name
-                || name.contains(&self.name))
-    }
-}
-
-/// The folder that holds a kustomization and all that it refers to: for `k8s/overlays/prod`, which
-/// builds on `../../base`, it is `k8s`.
+/// Returns the folder that holds a kustomization and all those that it builds on. For
+/// `k8s/overlays/prod`, which builds on `../../base`, that is `k8s`.
 #[must_use]
 pub fn home(folder: &Path) -> PathBuf {
     home_under(folder, Root::CURRENT)
 }
 
+/// Like [`home`], for a folder that is relative to `root`.
 pub(crate) fn home_under(folder: &Path, root: &Root) -> PathBuf {
-    let whole =
-        |path: &Path| path.under(root).canonicalize().unwrap_or_else(|_| files::normal(path));
-    let Ok(all) = Kustomization::read_all(folder, root) else { return folder.to_owned() };
-    let all: Vec<PathBuf> = all.iter().map(|kustomization| whole(&kustomization.folder)).collect();
-    let own = whole(folder);
-    let levels = own
-        .ancestors()
-        .take_while(|home| !all.iter().all(|folder| folder.starts_with(home)))
-        .count();
-    // As the user named it, where that says as much.
-    let named = files::normal(folder);
-    match named
-        .ancestors()
-        .nth(levels)
-        .filter(|home| !home.as_os_str().is_empty() && !home.ends_with(".."))
-    {
-        Some(home) => home.to_owned(),
-        None => own.ancestors().nth(levels).unwrap_or(&own).to_owned(),
+    let Ok(kustomizations) = Kustomization::read_all(folder, root) else {
+        return folder.to_owned();
+    };
+    let folders: Vec<PathBuf> =
+        kustomizations.iter().map(|kustomization| canonical(&kustomization.folder, root)).collect();
+
+    let own_folder = canonical(folder, root);
+    let holds_all = |ancestor: &Path| folders.iter().all(|folder| folder.starts_with(ancestor));
+    let levels_up = own_folder.ancestors().take_while(|ancestor| !holds_all(ancestor)).count();
+
+    // Prefer the path as the user wrote it, if that reaches far enough up.
+    let given = files::normal(folder);
+    match given.ancestors().nth(levels_up) {
+        Some(home) if !home.as_os_str().is_empty() && !home.ends_with("..") => home.to_owned(),
+        _ => own_folder.ancestors().nth(levels_up).unwrap_or(&own_folder).to_owned(),
     }
 }
 
-/// The folders in which a document's other files may be, nearest first: the manifests' own, their
-/// [`home`], and the one above that, unless it is outside the repository.
+fn canonical(path: &Path, root: &Root) -> PathBuf {
+    path.under(root).canonicalize().unwrap_or_else(|_| files::normal(path))
+}
+
+/// Returns the folders in which to look for files that belong with some manifests, nearest first:
+/// the manifests' own folder, their [`home`], and its parent unless that is outside the repository.
 pub(crate) fn neighbourhood(manifests: &Path, root: &Root) -> Vec<PathBuf> {
-    let own = if manifests.under(root).is_file() {
+    let own_folder = if manifests.under(root).is_file() {
         manifests.with_file_name(".")
     } else {
         manifests.to_owned()
     };
-    let home = home_under(&own, root);
-    let above = (!home.join(".git").under(root).exists()).then(|| {
-        if home.file_name().is_some() { home.with_file_name(".") } else { home.join("..") }
-    });
-    [own, home].into_iter().chain(above).map(|folder| folder.components().collect()).collect()
+    let home = home_under(&own_folder, root);
+
+    let mut folders = vec![own_folder, home.clone()];
+    let is_top_of_repository = home.join(".git").under(root).exists();
+    if !is_top_of_repository {
+        let parent =
+            if home.file_name().is_some() { home.with_file_name(".") } else { home.join("..") };
+        folders.push(parent);
+    }
+
+    // Rebuilding a path from its components drops a trailing `.`.
+    folders.iter().map(|folder| folder.components().collect()).collect()
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! What every reader of manifests is given: the options for charts, and what the manifests may
-//! reach.
+//! The options for loading manifests: how to render charts, and which files and hosts the manifests
+//! may reach.
 
 use super::release::ChartOptions;
 use crate::base::{root::Root, trust::Trust};
@@ -8,8 +8,9 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// Only the released functions read it: their signatures have no room for values.
-static TAKEN_VALUES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
+/// The files from [`take_values`]. Only the public library functions use them, because their
+/// signatures have no parameter for values files.
+static LIBRARY_VALUES_FILES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 
 #[derive(Clone, Debug)]
 pub(crate) struct LoadOptions {
@@ -22,7 +23,7 @@ impl LoadOptions {
         Self { charts: Arc::new(charts), trust }
     }
 
-    /// The same for paths that begin in this folder.
+    /// Returns the same options, with relative paths starting in this folder.
     pub(crate) fn rooted_at(&self, folder: &Path) -> Self {
         Self { trust: self.trust.rooted_at(folder), ..self.clone() }
     }
@@ -31,15 +32,15 @@ impl LoadOptions {
         self.trust.root()
     }
 
-    /// The defaults of the released functions, which take no options. The engine passes its own.
+    /// Returns the defaults for the public library functions, which take no options. The engine
+    /// passes its own options instead.
     pub(crate) fn of_library() -> Self {
-        let values = TAKEN_VALUES.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let values = LIBRARY_VALUES_FILES.lock().unwrap_or_else(PoisonError::into_inner).clone();
         Self::new(ChartOptions { values, ..ChartOptions::default() }, Trust::inherited())
     }
 }
 
-/// Takes the files that replace values of the charts that the library's functions render from now
-/// on.
+/// Sets the Helm values files for all charts that the library's functions render from now on.
 pub fn take_values(files: &[PathBuf]) {
-    *TAKEN_VALUES.lock().unwrap_or_else(PoisonError::into_inner) = files.to_vec();
+    *LIBRARY_VALUES_FILES.lock().unwrap_or_else(PoisonError::into_inner) = files.to_vec();
 }

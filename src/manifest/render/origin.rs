@@ -1,5 +1,8 @@
-//! Finds where each field of a rendered object was written: in its source, in a patch, or in the
-//! kustomization.
+//! Finds where each field of an object that kustomize rendered was written: in its source file, in
+//! a patch, or in a kustomization.
+//!
+//! Kustomize only annotates each object with the file or generator that it came from. The fields
+//! are traced by comparing their rendered values with the source and the patches.
 
 use super::kustomization::{Kustomization, Patch};
 use crate::{
@@ -13,7 +16,7 @@ use crate::{
         },
     },
 };
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::{
     collections::{BTreeMap, HashMap},
     path::{Path, PathBuf},
@@ -22,46 +25,66 @@ use std::{
 
 /// Stands for `..` in the copy of a kustomization that reads files outside its folder.
 pub(in crate::manifest) const PARENT: &str = ".parent-folder";
-const ORIGIN: &str = "/metadata/annotations/config.kubernetes.io~1origin";
 
-/// Names files as the user would: below the path that was given, else from the working directory.
+/// The annotation in which kustomize records where an object came from.
+const ORIGIN_ANNOTATION: &str = "/metadata/annotations/config.kubernetes.io~1origin";
+
+/// The keys by which Kubernetes identifies the items of a list, in order of preference.
+const IDENTITY_KEYS: [&str; 6] =
+    ["mountPath", "containerPort", "port", "name", "key", "topologyKey"];
+
+/// Names files as the user would: below the path that the user gave, or else relative to the
+/// working directory.
 #[derive(Debug)]
 pub(in crate::manifest) struct Naming {
-    given: PathBuf,
-    resolved: PathBuf,
-    here: PathBuf,
+    given_folder: PathBuf,
+    /// The canonical form of `given_folder`.
+    canonical_folder: PathBuf,
+    working_directory: PathBuf,
 }
 
 impl Naming {
     pub(in crate::manifest) fn new(given: &Path, root: &Root) -> Result<Self, ManifestError> {
-        let unreadable = |cause| ManifestError::Unreadable { path: given.to_owned(), cause };
         let folder = if given.under(root).is_dir() {
-            given.to_owned()
+            given
         } else {
-            given.parent().map(Path::to_owned).unwrap_or_default()
+            given.parent().unwrap_or(Path::new(""))
         };
-        let folder = if folder.as_os_str().is_empty() { PathBuf::from(".") } else { folder };
-        let resolved = folder.under(root).canonicalize().map_err(unreadable)?;
-        let here = root.folder().and_then(|here| here.canonicalize()).map_err(unreadable)?;
-        Ok(Self { given: folder, resolved, here })
+        let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
+
+        let unreadable = |cause| ManifestError::Unreadable { path: given.to_owned(), cause };
+        let canonical_folder = folder.under(root).canonicalize().map_err(unreadable)?;
+        let working_directory =
+            root.folder().and_then(|current| current.canonicalize()).map_err(unreadable)?;
+        Ok(Self { given_folder: folder.to_owned(), canonical_folder, working_directory })
     }
 
     fn name(&self, path: &Path) -> PathBuf {
-        match path.strip_prefix(&self.resolved) {
-            Ok(below) => files::normal(&self.given.join(below)),
-            Err(_) if self.given.is_absolute() => path.to_owned(),
-            Err(_) => files::relative(&self.here, path),
+        match path.strip_prefix(&self.canonical_folder) {
+            Ok(relative_path) => files::normal(&self.given_folder.join(relative_path)),
+            Err(_) if self.given_folder.is_absolute() => path.to_owned(),
+            Err(_) => files::relative(&self.working_directory, path),
         }
     }
 }
 
-/// Everything that a kustomization's objects can come from.
+/// The files, patches and generators that the objects of a kustomization can come from.
 pub(in crate::manifest) struct Origins {
     naming: Naming,
+    /// The folder that kustomize ran on. The paths in its annotations are relative to it.
     rendered_in: PathBuf,
+    /// The outermost comes first.
     kustomizations: Vec<Kustomization>,
     patches: Vec<Patch>,
+    /// The documents of each source file that has been read.
     sources: HashMap<PathBuf, Vec<Object>>,
+}
+
+/// One key of the ConfigMap or Secret that a generator produces.
+struct GeneratedEntry {
+    key: String,
+    value: String,
+    place: Place,
 }
 
 impl Origins {
@@ -80,119 +103,98 @@ impl Origins {
         }
     }
 
-    /// Takes the objects of a file that only kustomize has seen.
+    /// Registers the objects of a file that only kustomize has seen.
     pub(in crate::manifest) fn add_source(&mut self, path: PathBuf, objects: Vec<Object>) {
         self.sources.insert(path, objects);
     }
 
-    /// Replaces the object's places by those of its sources, and takes kustomize's annotation away.
+    /// Points the locations of a rendered object to its sources, and removes kustomize's origin
+    /// annotation.
     pub(in crate::manifest) fn place(&mut self, object: &mut Object) {
-        let origin = object.str_at(ORIGIN).map(ToOwned::to_owned);
-        pointer::remove(&mut object.json, ORIGIN);
-        if object
-            .at("/metadata/annotations")
-            .and_then(Value::as_object)
-            .is_some_and(serde_json::Map::is_empty)
-        {
-            pointer::remove(&mut object.json, "/metadata/annotations");
-        }
+        let origin = take_origin_annotation(object);
         object.places.clear();
         object.place = Place::of_file(&*object.place.file);
-        let Some(origin) = origin.and_then(|origin| yaml::embedded(&origin)) else { return };
-        match (origin["path"].as_str(), origin["repo"].as_str(), origin["configuredIn"].as_str()) {
-            (Some(path), Some(repo), _) => object.place = Place::of_file(format!("{repo}/{path}")),
-            (Some(path), None, _) => self.place_from_source(object, path),
-            (None, _, Some(configured_in)) => self.place_from_generator(
-                object,
-                configured_in,
-                text(&origin, "/configuredBy/kind"),
-            ),
-            (None, _, None) => {}
+        let Some(origin) = origin else { return };
+
+        if let Some(path) = origin["path"].as_str() {
+            match origin["repo"].as_str() {
+                Some(repo) => object.place = Place::of_file(format!("{repo}/{path}")),
+                None => self.place_from_source(object, path),
+            }
+        } else if let Some(configured_in) = origin["configuredIn"].as_str() {
+            self.place_from_generator(object, configured_in, text(&origin, "/configuredBy/kind"));
         }
         self.place_merged_entries(object);
     }
 
+    /// Locates an object that kustomize read from the file at `path`.
     fn place_from_source(&mut self, object: &mut Object, path: &str) {
         let path = files::normal(&self.rendered_in.join(path.replace(PARENT, "..")));
         let file = Arc::new(self.naming.name(&path));
         object.place = Place { file: file.clone(), line: 0, column: 0 };
+
+        // If we cannot read what kustomize read a moment ago, the location stays the whole file.
         let documents = self.sources.entry(path.clone()).or_insert_with(|| {
-            // What kustomize could read a moment ago and we cannot is placed on its file alone.
             yaml::documents(&files::read_text(&path, Root::CURRENT).unwrap_or_default(), &file)
         });
-        let Some(source) = closest(documents, object) else { return };
+        let Some(source) = source_document(documents, object) else { return };
         object.place = source.place.clone();
-        let patches = self
-            .patches
-            .iter()
-            .filter(|patch| patch.may_touch(object.kind(), source.name()))
-            .map(|patch| &patch.object);
-        let (operations, partial): (Vec<&Object>, Vec<&Object>) =
-            patches.partition(|patch| patch.json.is_array());
-        let layers: Vec<&Object> = std::iter::once(source).chain(partial).collect();
-        let counterparts = vec![Some(String::new()); layers.len()];
-        let finder = Finder { layers, operations, kustomizations: &self.kustomizations };
-        let mut places = BTreeMap::new();
-        finder.descend(&object.json, "", &counterparts, &mut places);
-        object.places = places;
+
+        let mut finder =
+            FieldFinder::new(&self.patches, object.kind(), source.name(), &self.kustomizations);
+        finder.layers.insert(0, source);
+        object.places = finder.locate_all(&object.json);
     }
 
-    fn place_from_generator(&self, object: &mut Object, configured_in: &str, by: &str) {
+    /// Locates an object that a generator in the kustomization file `configured_in` produced.
+    fn place_from_generator(&self, object: &mut Object, configured_in: &str, generator_kind: &str) {
         let file = files::normal(&self.rendered_in.join(configured_in));
         object.place = Place::of_file(self.naming.name(&file));
+
         let folder = file.parent().unwrap_or(Path::new("/"));
-        let is_it = |kustomization: &&Kustomization| {
-            kustomization
-                .folder
-                .under(&kustomization.root)
-                .canonicalize()
-                .is_ok_and(|resolved| resolved == folder)
+        let Some(kustomization) = self.kustomization_in(folder) else { return };
+        let field = if generator_kind.starts_with("Secret") {
+            "/secretGenerator"
+        } else {
+            "/configMapGenerator"
         };
-        let Some(kustomization) = self.kustomizations.iter().find(is_it) else { return };
-        let written = &kustomization.object;
-        let field =
-            if by.starts_with("Secret") { "/secretGenerator" } else { "/configMapGenerator" };
-        let named = |entry: &Value| {
-            entry["name"].as_str().filter(|name| object.name().contains(name)).map(str::len)
-        };
-        let Some((at, _)) = written
-            .items_at(field)
-            .filter(|(_, entry)| named(entry).is_some())
-            .max_by_key(|(_, entry)| named(entry))
-        else {
-            return;
-        };
-        object.place = written.place_of(&at);
-        object.places.insert("/metadata/name".to_owned(), written.place_of(&format!("{at}/name")));
-        for entry in self.generated_entries(written, &at, folder) {
+        let Some(at) = find_generator(kustomization, field, object.name()) else { return };
+
+        object.place = kustomization.place_of(&at);
+        let name_place = kustomization.place_of(&format!("{at}/name"));
+        object.places.insert("/metadata/name".to_owned(), name_place);
+        for entry in self.generated_entries(kustomization, &at, folder) {
             object.places.insert(pointer::join("/data", &entry.key), entry.place);
         }
         self.place_patched_entries(object);
     }
 
-    /// A patch may replace an entry of a generated object.
+    /// Returns the content of the kustomization in a canonical folder.
+    fn kustomization_in(&self, canonical_folder: &Path) -> Option<&Object> {
+        for Kustomization { folder, object, root } in &self.kustomizations {
+            if folder.under(root).canonicalize().is_ok_and(|folder| folder == canonical_folder) {
+                return Some(object);
+            }
+        }
+        None
+    }
+
+    /// Locates the entries of a generated object that a patch has replaced.
     fn place_patched_entries(&self, object: &mut Object) {
-        let patches = self
-            .patches
-            .iter()
-            .filter(|patch| patch.may_touch(object.kind(), object.name()))
-            .map(|patch| &patch.object);
-        let (operations, layers): (Vec<&Object>, Vec<&Object>) =
-            patches.partition(|patch| patch.json.is_array());
-        let finder = Finder { layers, operations, kustomizations: &[] };
+        let finder = FieldFinder::new(&self.patches, object.kind(), object.name(), &[]);
         for (key, value) in map(&object.json, "/data") {
             let at = pointer::join("/data", key);
-            let partial = finder.layers.iter().find(|patch| patch.at(&at) == Some(value));
-            if let Some(place) =
-                partial.map(|patch| patch.place_of(&at)).or_else(|| finder.by_operation(value, &at))
-            {
+            if let Some(patch) = finder.layers.iter().find(|patch| patch.at(&at) == Some(value)) {
+                let place = patch.place_of(&at);
+                object.places.insert(at, place);
+            } else if let Some(place) = finder.find_in_operations(value, &at) {
                 object.places.insert(at, place);
             }
         }
     }
 
-    /// After `behavior: merge`, kustomize still names the base as the origin. An entry belongs to
-    /// the outermost generator with its value.
+    /// Locates each entry at the outermost generator that has its value. This is needed because
+    /// kustomize still names the base as the origin after `behavior: merge`.
     fn place_merged_entries(&self, object: &mut Object) {
         let field = match object.kind() {
             "ConfigMap" => "/configMapGenerator",
@@ -201,198 +203,257 @@ impl Origins {
         };
 
         let mut merged = Vec::new();
-        for Kustomization { folder, object: written, root } in self.kustomizations.iter().rev() {
-            for (at, generator) in written.items_at(field) {
-                let is_for_it = generator["behavior"].is_string()
+        for Kustomization { folder, object: kustomization, root } in
+            self.kustomizations.iter().rev()
+        {
+            for (at, generator) in kustomization.items_at(field) {
+                let changes_object = generator["behavior"].is_string()
                     && object.name().contains(text(generator, "/name"));
-                if is_for_it && let Ok(folder) = folder.under(root).canonicalize() {
-                    merged.extend(self.generated_entries(written, &at, &folder));
+                if changes_object && let Ok(folder) = folder.under(root).canonicalize() {
+                    merged.extend(self.generated_entries(kustomization, &at, &folder));
                 }
             }
         }
 
         for GeneratedEntry { key, value, place } in merged {
-            if object.entries().get(&key).is_some_and(|(own, _)| *own == value) {
+            if object.entries().get(&key).is_some_and(|(rendered, _)| *rendered == value) {
                 object.places.insert(pointer::join("/data", &key), place);
             }
         }
     }
 
-    /// What the generator at this pointer of a kustomization takes from literals, files and env
-    /// files.
-    fn generated_entries(&self, written: &Object, at: &str, folder: &Path) -> Vec<GeneratedEntry> {
-        let words = |field: &str| {
-            written
-                .items_at(&format!("{at}/{field}"))
-                .filter_map(|(at, word)| Some((at, word.as_str()?)))
-        };
-        let mut all = Vec::new();
-        for (at, word) in words("literals") {
-            let (key, value) = word.split_once('=').unwrap_or((word, ""));
-            let unquoted = ['"', '\'']
-                .into_iter()
-                .find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
-            all.push(GeneratedEntry {
-                key: key.into(),
-                value: unquoted.unwrap_or(value).into(),
-                place: written.place_of(&at),
-            });
+    /// Returns the entries that the generator at the pointer `at` takes from literals, files and
+    /// env files.
+    fn generated_entries(
+        &self,
+        kustomization: &Object,
+        at: &str,
+        folder: &Path,
+    ) -> Vec<GeneratedEntry> {
+        let items = |field: &str| kustomization.items_at(&format!("{at}/{field}"));
+        let mut entries = Vec::new();
+        for (literal_at, literal) in items("literals") {
+            let Some(literal) = literal.as_str() else { continue };
+            entries.push(literal_entry(literal, kustomization.place_of(&literal_at)));
         }
 
-        for (_, word) in words("files") {
-            let (key, way) =
-                word.split_once('=').unwrap_or((word.rsplit('/').next().unwrap_or(word), word));
-            let path = files::normal(&folder.join(way));
-            let value = files::read_text(&path, Root::CURRENT).unwrap_or_default();
-            all.push(GeneratedEntry {
-                key: key.into(),
-                value,
-                place: Place::of_file(self.naming.name(&path)),
-            });
+        for file in items("files").filter_map(|(_, file)| file.as_str()) {
+            entries.push(self.file_entry(file, folder));
         }
 
-        for way in words("envs").map(|(_, word)| word).chain(written.str_at(&format!("{at}/env"))) {
-            let path = files::normal(&folder.join(way));
-            let text = files::read_text(&path, Root::CURRENT).unwrap_or_default();
-            for (line, number) in text.lines().zip(1..) {
-                if let Some((key, value)) = line.split_once('=') {
-                    let place = Place {
-                        line: number,
-                        column: 1,
-                        ..Place::of_file(self.naming.name(&path))
-                    };
-                    all.push(GeneratedEntry { key: key.trim().into(), value: value.into(), place });
-                }
+        let env_files = items("envs").filter_map(|(_, file)| file.as_str());
+        for env_file in env_files.chain(kustomization.str_at(&format!("{at}/env"))) {
+            entries.extend(self.env_file_entries(&files::normal(&folder.join(env_file))));
+        }
+        entries
+    }
+
+    /// Reads an item of a generator's `files`, which is `key=path` or just a path.
+    fn file_entry(&self, item: &str, folder: &Path) -> GeneratedEntry {
+        let file_name = item.rsplit('/').next().unwrap_or(item);
+        let (key, path) = item.split_once('=').unwrap_or((file_name, item));
+        let path = files::normal(&folder.join(path));
+        GeneratedEntry {
+            key: key.into(),
+            value: files::read_text(&path, Root::CURRENT).unwrap_or_default(),
+            place: Place::of_file(self.naming.name(&path)),
+        }
+    }
+
+    fn env_file_entries(&self, path: &Path) -> Vec<GeneratedEntry> {
+        let text = files::read_text(path, Root::CURRENT).unwrap_or_default();
+        let mut entries = Vec::new();
+        for (line, content) in (1..).zip(text.lines()) {
+            if let Some((key, value)) = content.split_once('=') {
+                let place = Place { line, column: 1, ..Place::of_file(self.naming.name(path)) };
+                entries.push(GeneratedEntry { key: key.trim().into(), value: value.into(), place });
             }
         }
-        all
+        entries
     }
 }
 
-struct GeneratedEntry {
-    key: String,
-    value: String,
-    place: Place,
+/// Removes kustomize's origin annotation from an object, and returns its parsed value.
+fn take_origin_annotation(object: &mut Object) -> Option<Value> {
+    let origin = object.str_at(ORIGIN_ANNOTATION).map(ToOwned::to_owned);
+    pointer::remove(&mut object.json, ORIGIN_ANNOTATION);
+
+    let annotations = object.at("/metadata/annotations").and_then(Value::as_object);
+    if annotations.is_some_and(Map::is_empty) {
+        pointer::remove(&mut object.json, "/metadata/annotations");
+    }
+    yaml::embedded(&origin?)
 }
 
-/// The document that the object was made from: of the same kind and name, else of the most similar
-/// name.
-fn closest<'d>(documents: &'d [Object], object: &Object) -> Option<&'d Object> {
+/// Returns the pointer of the generator with the longest name that is part of `object_name`.
+fn find_generator(kustomization: &Object, field: &str, object_name: &str) -> Option<String> {
+    kustomization
+        .items_at(field)
+        .filter_map(|(at, generator)| Some((at, generator["name"].as_str()?)))
+        .filter(|(_, name)| object_name.contains(*name))
+        .max_by_key(|(_, name)| name.len())
+        .map(|(at, _)| at)
+}
+
+/// Parses an item of a generator's `literals`, such as `key="value"`.
+fn literal_entry(literal: &str, place: Place) -> GeneratedEntry {
+    let (key, value) = literal.split_once('=').unwrap_or((literal, ""));
+    let unquoted =
+        ['"', '\''].into_iter().find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
+    GeneratedEntry { key: key.into(), value: unquoted.unwrap_or(value).into(), place }
+}
+
+/// Returns the document that an object was rendered from. Among the documents of its kind, that is
+/// the one with the same name, else the one with the most similar name, else the first.
+fn source_document<'d>(documents: &'d [Object], object: &Object) -> Option<&'d Object> {
     let same_kind = || documents.iter().filter(|document| document.kind() == object.kind());
-    same_kind()
-        .find(|document| document.name() == object.name())
-        .or_else(|| {
-            same_kind()
-                .filter(|document| object.name().contains(document.name()))
-                .max_by_key(|document| document.name().len())
-        })
-        .or_else(|| same_kind().next())
+    if let Some(same_name) = same_kind().find(|document| document.name() == object.name()) {
+        return Some(same_name);
+    }
+
+    let most_similar = same_kind()
+        .filter(|document| object.name().contains(document.name()))
+        .max_by_key(|document| document.name().len());
+    most_similar.or_else(|| same_kind().next())
 }
 
-struct Finder<'f> {
-    /// The source and the partial objects that change it.
+/// Finds where the fields of one rendered object were written.
+///
+/// It walks the object and its layers side by side. `at` is the JSON pointer of a field in the
+/// rendered object. `layer_pointers` has the pointer of the same field in each layer, or `None` if
+/// that layer lacks it. The pointers differ where a list item has another index.
+struct FieldFinder<'f> {
+    /// The source, if the object has one, followed by the partial objects that patch it.
     layers: Vec<&'f Object>,
-    /// Lists of JSON 6902 operations.
-    operations: Vec<&'f Object>,
+    /// The patches that are lists of JSON 6902 operations.
+    json_patches: Vec<&'f Object>,
     kustomizations: &'f [Kustomization],
 }
 
-impl Finder<'_> {
-    fn descend(
+impl<'f> FieldFinder<'f> {
+    /// Creates a finder with the patches that may apply to the object of this kind and name.
+    fn new(
+        patches: &'f [Patch],
+        kind: &str,
+        name: &str,
+        kustomizations: &'f [Kustomization],
+    ) -> Self {
+        let (json_patches, layers): (Vec<&Object>, Vec<&Object>) = patches
+            .iter()
+            .filter(|patch| patch.may_touch(kind, name))
+            .map(|patch| &patch.object)
+            .partition(|patch| patch.json.is_array());
+        Self { layers, json_patches, kustomizations }
+    }
+
+    /// Returns the location of each field of the rendered object, by its JSON pointer.
+    fn locate_all(&self, rendered: &Value) -> BTreeMap<String, Place> {
+        let root_pointers = vec![Some(String::new()); self.layers.len()];
+        let mut places = BTreeMap::new();
+        self.locate_recursively(rendered, "", &root_pointers, &mut places);
+        places
+    }
+
+    fn locate_recursively(
         &self,
         value: &Value,
         at: &str,
-        counterparts: &[Option<String>],
+        layer_pointers: &[Option<String>],
         places: &mut BTreeMap<String, Place>,
     ) {
         if !at.is_empty()
-            && let Some(place) = self.find(value, at, counterparts)
+            && let Some(place) = self.locate(value, at, layer_pointers)
         {
             places.insert(at.to_owned(), place);
         }
+
         match value {
-            Value::Object(map) => {
-                for (key, below) in map {
-                    let next =
-                        self.each(counterparts, |_, pointer| Some(pointer::join(pointer, key)));
-                    self.descend(below, &pointer::join(at, key), &next, places);
+            Value::Object(fields) => {
+                for (key, field) in fields {
+                    let pointers = self.child_pointers(layer_pointers, |_, parent| {
+                        Some(pointer::join(parent, key))
+                    });
+                    self.locate_recursively(field, &pointer::join(at, key), &pointers, places);
                 }
             }
             Value::Array(items) => {
                 for (index, item) in items.iter().enumerate() {
-                    let next = self.each(counterparts, |layer, pointer| {
-                        let others = layer.at(pointer)?.as_array()?;
-                        same_item(item, index, others).map(|other| format!("{pointer}/{other}"))
+                    let pointers = self.child_pointers(layer_pointers, |layer, list| {
+                        let layer_index = same_item(item, index, layer.at(list)?.as_array()?)?;
+                        Some(format!("{list}/{layer_index}"))
                     });
-                    self.descend(item, &format!("{at}/{index}"), &next, places);
+                    self.locate_recursively(item, &format!("{at}/{index}"), &pointers, places);
                 }
             }
             Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
         }
     }
 
-    fn each(
+    /// Moves each layer's pointer one level down, to the child that `find_child` picks.
+    fn child_pointers(
         &self,
-        counterparts: &[Option<String>],
-        next: impl Fn(&Object, &str) -> Option<String>,
+        layer_pointers: &[Option<String>],
+        find_child: impl Fn(&Object, &str) -> Option<String>,
     ) -> Vec<Option<String>> {
-        let pairs = self.layers.iter().zip(counterparts);
-        pairs
-            .map(|(layer, pointer)| {
-                next(layer, pointer.as_ref()?).filter(|pointer| layer.at(pointer).is_some())
-            })
-            .collect()
+        let mut children = Vec::new();
+        for (layer, parent) in self.layers.iter().zip(layer_pointers) {
+            let child = parent.as_deref().and_then(|parent| find_child(layer, parent));
+            children.push(child.filter(|child| layer.at(child).is_some()));
+        }
+        children
     }
 
-    fn find(&self, value: &Value, at: &str, counterparts: &[Option<String>]) -> Option<Place> {
-        let inner = value.is_object() || value.is_array();
-        let mut written = self.layers.iter().zip(counterparts).filter_map(|(layer, pointer)| {
-            let pointer = pointer.as_ref()?;
-            let other = layer.at(pointer)?;
-            let same = if inner { other.is_object() == value.is_object() } else { other == value };
-            same.then(|| layer.places.get(pointer).cloned()).flatten()
-        });
-        // A map that an operation replaces has the same name in the source.
-        let original = || {
-            self.layers
-                .first()
-                .zip(counterparts.first())
-                .and_then(|(source, pointer)| source.at(pointer.as_ref()?))
-        };
-        let replaced = if value.is_object() {
-            self.by_operation(value, at).filter(|_| original() != Some(value))
-        } else {
-            None
-        };
-        replaced
-            .or_else(|| written.next())
-            .or_else(|| self.by_operation(value, at))
-            .or_else(|| self.by_transformer(value, at))
-            .or_else(|| {
-                let (source, pointer) = (self.layers.first()?, counterparts.first()?.as_ref()?);
-                source.places.get(pointer).cloned()
-            })
+    /// Returns the location of one field.
+    fn locate(&self, value: &Value, at: &str, layer_pointers: &[Option<String>]) -> Option<Place> {
+        // A map that an operation has replaced exists in the source too, with other content.
+        if value.is_object()
+            && let Some(place) = self.find_in_operations(value, at)
+            && self.source_value(layer_pointers) != Some(value)
+        {
+            return Some(place);
+        }
+
+        self.find_in_layers(value, layer_pointers)
+            .or_else(|| self.find_in_operations(value, at))
+            .or_else(|| self.find_in_kustomizations(value, at))
+            .or_else(|| self.source_place(layer_pointers))
     }
 
-    fn by_operation(&self, value: &Value, at: &str) -> Option<Place> {
-        for patch in &self.operations {
+    /// Returns the value that the field has in the source.
+    fn source_value(&self, layer_pointers: &[Option<String>]) -> Option<&Value> {
+        let pointer = layer_pointers.first()?.as_ref()?;
+        self.layers.first()?.at(pointer)
+    }
+
+    /// Returns the location of the field in the source, whatever its value is there.
+    fn source_place(&self, layer_pointers: &[Option<String>]) -> Option<Place> {
+        let pointer = layer_pointers.first()?.as_ref()?;
+        self.layers.first()?.places.get(pointer).cloned()
+    }
+
+    /// Finds the first layer that has this value. For a map or a list, the content may differ.
+    fn find_in_layers(&self, value: &Value, layer_pointers: &[Option<String>]) -> Option<Place> {
+        let is_collection = value.is_object() || value.is_array();
+        for (layer, pointer) in self.layers.iter().zip(layer_pointers) {
+            let Some(pointer) = pointer else { continue };
+            let Some(written) = layer.at(pointer) else { continue };
+            let is_same = if is_collection {
+                written.is_object() == value.is_object()
+            } else {
+                written == value
+            };
+            if is_same && let Some(place) = layer.places.get(pointer) {
+                return Some(place.clone());
+            }
+        }
+        None
+    }
+
+    /// Finds the first JSON 6902 operation that writes this value to the field.
+    fn find_in_operations(&self, value: &Value, at: &str) -> Option<Place> {
+        for patch in &self.json_patches {
             for (index, operation) in patch.json.as_array()?.iter().enumerate() {
-                let Some(path) = operation.get("path").and_then(Value::as_str) else { continue };
-                let under = path.strip_suffix("/-").unwrap_or(path);
-                let Some(rest) =
-                    at.strip_prefix(under).filter(|rest| rest.is_empty() || rest.starts_with('/'))
-                else {
-                    continue;
-                };
-                // An appended item has an index that the operation does not know.
-                let rest = if under.len() < path.len() {
-                    rest.get(1..)
-                        .and_then(|rest| rest.find('/').map(|slash| &rest[slash..]))
-                        .unwrap_or_default()
-                } else {
-                    rest
-                };
-                let pointer = format!("/value{rest}");
+                let Some(pointer) = pointer_in_operation(operation, at) else { continue };
                 if operation.pointer(&pointer) == Some(value) {
                     return patch.places.get(&format!("/{index}{pointer}")).cloned();
                 }
@@ -401,58 +462,96 @@ impl Finder<'_> {
         None
     }
 
-    /// The field of a kustomization, outermost first, that could have written the value.
-    fn by_transformer(&self, value: &Value, at: &str) -> Option<Place> {
-        let (above, key) = at.rsplit_once('/')?;
-        let text = value.as_str().unwrap_or_default();
-        self.kustomizations.iter().find_map(|kustomization| {
-            let written = &kustomization.object;
-            let has = |pointer: &str| written.at(pointer).is_some().then(|| pointer.to_owned());
-            let pointer = match key {
-                "namespace" => has("/namespace"),
-                "image" => written.items_at("/images").find_map(|(at, entry)| {
-                    let word = |key: &str| entry.get(key).and_then(Value::as_str);
-                    let name = word("newName").or_else(|| word("name"))?;
-                    let changed = ["newTag", "digest", "newName"]
-                        .into_iter()
-                        .find(|key| word(key).is_some_and(|word| text.ends_with(word)))?;
-                    text.starts_with(name).then(|| format!("{at}/{changed}"))
-                }),
-                "replicas" => written
-                    .items_at("/replicas")
-                    .find(|(_, entry)| entry.get("count") == Some(value))
-                    .map(|(at, _)| at),
-                "name" if at == "/metadata/name" => {
-                    has("/namePrefix").or_else(|| has("/nameSuffix"))
-                }
-                key if above.ends_with("/annotations") => has(&format!("/commonAnnotations/{key}")),
-                key if ["/labels", "/matchLabels", "/selector"]
-                    .iter()
-                    .any(|end| above.ends_with(end)) =>
-                {
-                    has(&format!("/commonLabels/{key}")).or_else(|| {
-                        written
-                            .items_at("/labels")
-                            .find_map(|(at, _)| has(&format!("{at}/pairs/{key}")))
-                    })
-                }
-                _ => None,
-            }?;
-            Some(written.place_of(&pointer))
-        })
+    /// Finds the outermost kustomization with a field that could have written the value.
+    fn find_in_kustomizations(&self, value: &Value, at: &str) -> Option<Place> {
+        for Kustomization { object, .. } in self.kustomizations {
+            if let Some(pointer) = transformer_field(object, value, at) {
+                return Some(object.place_of(&pointer));
+            }
+        }
+        None
     }
 }
 
-/// Which item of another list is the same one: by what identifies it in Kubernetes, else by its
-/// value, else by where it stands.
+/// Returns the pointer, within a JSON 6902 operation, to what it writes to the field at `at`.
+/// `None` if the operation is about another field.
+fn pointer_in_operation(operation: &Value, at: &str) -> Option<String> {
+    let path = operation.get("path")?.as_str()?;
+    let target = path.strip_suffix("/-").unwrap_or(path);
+    let mut rest = at.strip_prefix(target)?;
+    if !rest.is_empty() && !rest.starts_with('/') {
+        return None;
+    }
+
+    // An appended item has an index that the operation does not know, so skip the index.
+    if path.ends_with("/-") {
+        let from_index = rest.get(1..).unwrap_or_default();
+        rest = from_index.find('/').map_or("", |slash| &from_index[slash..]);
+    }
+    Some(format!("/value{rest}"))
+}
+
+/// Returns the pointer of the kustomization's field, such as `namespace` or `images`, that could
+/// have written `value` to the field at `at`.
+fn transformer_field(kustomization: &Object, value: &Value, at: &str) -> Option<String> {
+    let (parent, key) = at.rsplit_once('/')?;
+    let is_label = ["/labels", "/matchLabels", "/selector"].iter().any(|end| parent.ends_with(end));
+    let if_present = |pointer: &str| kustomization.at(pointer).map(|_| pointer.to_owned());
+    match key {
+        "namespace" => if_present("/namespace"),
+        "image" => {
+            let image = value.as_str().unwrap_or_default();
+            kustomization.items_at("/images").find_map(|(at, entry)| image_field(entry, &at, image))
+        }
+        "replicas" => kustomization
+            .items_at("/replicas")
+            .find(|(_, entry)| entry.get("count") == Some(value))
+            .map(|(at, _)| at),
+        "name" if at == "/metadata/name" => {
+            if_present("/namePrefix").or_else(|| if_present("/nameSuffix"))
+        }
+        _ if parent.ends_with("/annotations") => if_present(&format!("/commonAnnotations/{key}")),
+        _ if is_label => label_field(kustomization, key),
+        _ => None,
+    }
+}
+
+/// Returns the pointer of the field in an entry of `images` that produced this image. `at` is the
+/// pointer of the entry.
+fn image_field(entry: &Value, at: &str, image: &str) -> Option<String> {
+    let name = entry["newName"].as_str().or(entry["name"].as_str())?;
+    if !image.starts_with(name) {
+        return None;
+    }
+    for field in ["newTag", "digest", "newName"] {
+        if entry[field].as_str().is_some_and(|ending| image.ends_with(ending)) {
+            return Some(format!("{at}/{field}"));
+        }
+    }
+    None
+}
+
+/// Returns the pointer of a label in a kustomization's `commonLabels`, or else in its `labels`.
+fn label_field(kustomization: &Object, key: &str) -> Option<String> {
+    let common_label = format!("/commonLabels/{key}");
+    if kustomization.at(&common_label).is_some() {
+        return Some(common_label);
+    }
+    kustomization
+        .items_at("/labels")
+        .map(|(at, _)| format!("{at}/pairs/{key}"))
+        .find(|pointer| kustomization.at(pointer).is_some())
+}
+
+/// Returns the index of the same item in another version of its list. Items are matched by the key
+/// that identifies them in Kubernetes, else by value, else by position.
 fn same_item(item: &Value, index: usize, others: &[Value]) -> Option<usize> {
-    let identity = ["mountPath", "containerPort", "port", "name", "key", "topologyKey"]
-        .iter()
-        .find(|key| item.get(key).is_some());
-    if let Some(key) = identity {
+    if let Some(key) = IDENTITY_KEYS.iter().find(|key| item.get(key).is_some()) {
         return others.iter().position(|other| other.get(key) == item.get(key));
     }
-    others.iter().position(|other| other == item).or_else(|| {
-        (index < others.len() && (item.is_object() || item.is_array())).then_some(index)
-    })
+    if let Some(position) = others.iter().position(|other| other == item) {
+        return Some(position);
+    }
+    let is_collection = item.is_object() || item.is_array();
+    (is_collection && index < others.len()).then_some(index)
 }

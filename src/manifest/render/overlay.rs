@@ -1,4 +1,7 @@
-//! What Flux or Argo CD writes into a kustomization before it builds it.
+//! Applies the changes that Flux or Argo CD makes to a kustomization before it builds it.
+//!
+//! The object that declares a release can carry kustomize fields such as `patches` and `images`.
+//! They keep their locations, so that findings point to the declaration.
 
 use super::kustomization::Kustomization;
 use crate::manifest::{
@@ -10,110 +13,131 @@ use crate::manifest::{
 };
 use serde_json::{Value, json};
 
-/// Fields of a kustomization, each with its line in the declaration.
+/// The fields of a kustomization that Flux can set.
+const FLUX_FIELDS: [&str; 7] = [
+    "patches",
+    "patchesStrategicMerge",
+    "patchesJson6902",
+    "images",
+    "components",
+    "namePrefix",
+    "nameSuffix",
+];
+
+/// Fields to add to a kustomization, each with its location in the declaration.
 #[derive(Clone, Debug)]
 pub(in crate::manifest) struct Overlay(pub(in crate::manifest) Object);
 
 impl Overlay {
-    /// Takes those of the fields below `at` that are not empty.
+    /// Copies the listed fields from below the pointer `at` of a declaration, except empty ones.
     pub(in crate::manifest) fn of(declaration: &Object, at: &str, fields: &[&str]) -> Self {
-        let mut own = Object::made(json!({}), declaration.place_of(at));
-        for (field, value) in
-            map(&declaration.json, at).iter().filter(|(field, _)| fields.contains(&field.as_str()))
-        {
-            if ![json!(null), json!(""), json!([]), json!({})].contains(value) {
-                own.copy_field(&pointer::join("", field), declaration, &pointer::join(at, field));
+        let empty_values = [json!(null), json!(""), json!([]), json!({})];
+        let mut overlay = Object::made(json!({}), declaration.place_of(at));
+        for (field, value) in map(&declaration.json, at) {
+            if fields.contains(&field.as_str()) && !empty_values.contains(value) {
+                overlay.copy_field(
+                    &pointer::join("", field),
+                    declaration,
+                    &pointer::join(at, field),
+                );
             }
         }
-        Self(own)
+        Self(overlay)
     }
 
-    /// The same for Flux, whose older versions have patches as YAML where kustomize wants text.
+    /// Copies the fields that Flux supports from below the pointer `at` of a declaration.
     pub(in crate::manifest) fn of_flux(declaration: &Object, at: &str) -> Self {
-        let fields = [
-            "patches",
-            "patchesStrategicMerge",
-            "patchesJson6902",
-            "images",
-            "components",
-            "namePrefix",
-            "nameSuffix",
-        ];
-        let mut overlay = Self::of(declaration, at, &fields);
-        for (field, below) in [("patchesStrategicMerge", ""), ("patchesJson6902", "/patch")] {
-            let patches = overlay
-                .entries_mut(field)
-                .into_iter()
-                .flatten()
-                .filter_map(|entry| entry.pointer_mut(below));
-            patches
-                .filter(|patch| !patch.is_string())
-                .for_each(|patch| *patch = format!("{patch}\n").into());
-        }
+        let mut overlay = Self::of(declaration, at, &FLUX_FIELDS);
+        // Older versions of Flux take patches as YAML values, where kustomize wants strings.
+        overlay.stringify_patches("patchesStrategicMerge", "");
+        overlay.stringify_patches("patchesJson6902", "/patch");
         overlay
+    }
+
+    /// Turns the value at `patch_pointer` in each entry of a list into a string.
+    fn stringify_patches(&mut self, field: &str, patch_pointer: &str) {
+        let Some(entries) = self.entries_mut(field) else { return };
+        for entry in entries {
+            if let Some(patch) = entry.pointer_mut(patch_pointer)
+                && !patch.is_string()
+            {
+                *patch = format!("{patch}\n").into();
+            }
+        }
     }
 
     pub(in crate::manifest) fn is_empty(&self) -> bool {
         map(&self.0.json, "").is_empty()
     }
 
+    /// Returns the entries of a field, or `None` if the field is not a list.
     pub(in crate::manifest) fn entries_mut(&mut self, field: &str) -> Option<&mut Vec<Value>> {
         self.0.json.get_mut(field)?.as_array_mut()
     }
 
-    /// Entries of lists are appended, or replace the entry with the same name. Other fields are
-    /// merged.
-    pub(in crate::manifest) fn edit(&self, Kustomization { object, .. }: &mut Kustomization) {
+    /// Adds the fields to a kustomization. A list entry replaces the entry with the same name, or
+    /// else is appended. Other fields are merged.
+    pub(in crate::manifest) fn edit(&self, kustomization: &mut Kustomization) {
+        let target = &mut kustomization.object;
         for (field, value) in map(&self.0.json, "") {
             let at = pointer::join("", field);
             if !value.is_array() {
-                object.merge_field(&at, &self.0, &at);
-            } else if object.json[field].is_null() {
-                pointer::set(&mut object.json, &at, json!([]));
+                target.merge_field(&at, &self.0, &at);
+                continue;
+            }
+
+            if target.json[field].is_null() {
+                pointer::set(&mut target.json, &at, json!([]));
             }
             for (from, entry) in self.0.items_at(&at) {
-                let known = list(&object.json, &at);
-                let same = known
-                    .iter()
-                    .position(|other| entry["name"].is_string() && other["name"] == entry["name"]);
-                object.copy_field(&pointer::item(&at, same.unwrap_or(known.len())), &self.0, &from);
+                let index = index_for_entry(entry, list(&target.json, &at));
+                target.copy_field(&pointer::item(&at, index), &self.0, &from);
             }
         }
     }
 }
 
+/// Returns the index of the existing entry with the same name, or else the end of the list.
+fn index_for_entry(entry: &Value, existing: &[Value]) -> usize {
+    let name = &entry["name"];
+    let same_name = existing.iter().position(|other| name.is_string() && other["name"] == *name);
+    same_name.unwrap_or(existing.len())
+}
+
 impl Object {
-    /// Replaces a field by one of another object, with its lines.
+    /// Replaces the field at `to` with another object's field at `from`, including its locations.
     fn copy_field(&mut self, to: &str, other: &Self, from: &str) {
         pointer::set(&mut self.json, to, other.at(from).cloned().unwrap_or_default());
+
         for (at, _) in self.places_below(to) {
             self.places.remove(&at);
         }
-        self.places.extend(
-            other
-                .places_below(from)
-                .into_iter()
-                .map(|(at, place)| (format!("{to}{}", &at[from.len()..]), place)),
-        );
+        for (at, place) in other.places_below(from) {
+            let rest = &at[from.len()..];
+            self.places.insert(format!("{to}{rest}"), place);
+        }
         self.places.insert(to.to_owned(), other.place_of(from));
     }
 
+    /// Returns the pointer and location of each field that is nested below `at`.
     fn places_below(&self, at: &str) -> Vec<(String, Place)> {
-        // `0` follows `/` in ASCII.
+        // `0` follows `/` in ASCII, so the range has all pointers that begin with `{at}/`.
         self.places
             .range(format!("{at}/")..format!("{at}0"))
             .map(|(at, place)| (at.clone(), place.clone()))
             .collect()
     }
 
-    /// Applies a field of another object as a JSON merge patch.
+    /// Applies the field at `from` of `patch` to the field at `to`, as a JSON merge patch.
     pub(in crate::manifest) fn merge_field(&mut self, to: &str, patch: &Self, from: &str) {
         match patch.at(from) {
-            Some(Value::Null) => drop(pointer::remove(&mut self.json, to)),
+            Some(Value::Null) => {
+                pointer::remove(&mut self.json, to);
+            }
             Some(Value::Object(fields)) if self.at(to).is_some_and(Value::is_object) => {
-                fields.keys().for_each(|key| {
+                for key in fields.keys() {
                     self.merge_field(&pointer::join(to, key), patch, &pointer::join(from, key));
-                });
+                }
             }
             Some(value) if self.at(to) != Some(value) => self.copy_field(to, patch, from),
             _ => {}

@@ -1,5 +1,7 @@
-//! Makes the words of kustomize and helm fit to be shown: objects that they quote are named, and no
-//! secret stays in them.
+//! Makes the error messages of kustomize and Helm safe to show.
+//!
+//! These programs may quote whole objects. Each such object is replaced by its kind and name, and
+//! all known secrets are redacted.
 
 use super::kustomization::Kustomization;
 use crate::{
@@ -13,162 +15,202 @@ use crate::{
     },
 };
 use serde_json::{Deserializer, Value};
-use std::{collections::BTreeMap, path::Path, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
-/// More than anybody reads of an error.
-const MOST: usize = 64 << 10;
-/// Ends the words about an object that is defined twice.
+/// A message is cut after 64 KiB, which is more than a user will read.
+const MAX_MESSAGE_BYTES: usize = 64 << 10;
+/// The advice that ends the note on an object that is defined twice.
 const REMOVE_ONE: &str = ": remove one of them";
 
-/// The words without their remedy for this object, for which a repair has its own.
-pub(super) fn without_remedy(words: &str, kind: &str, name: &str) -> String {
-    let Some(start) = words.find(&format!("; {kind} {name} is defined at ")) else {
-        return words.to_owned();
+/// Removes the advice for this duplicate object from a message, because a repair gives its own.
+pub(super) fn without_remedy(message: &str, kind: &str, name: &str) -> String {
+    let Some(start) = message.find(&format!("; {kind} {name} is defined at ")) else {
+        return message.to_owned();
     };
-    format!("{}{}", &words[..start], words[start..].replacen(REMOVE_ONE, "", 1))
+    format!("{}{}", &message[..start], message[start..].replacen(REMOVE_ONE, "", 1))
 }
 
-/// What is known of the files that another program speaks of.
+/// Cleans up error messages, using the secrets and objects in the files that were being rendered.
 #[derive(Default)]
 pub(in crate::manifest) struct Quoted {
     pub(in crate::manifest) redactor: Redactor,
-    /// Kind and name of each object, with the place that defines it.
-    defined: Vec<(String, String, Place)>,
+    definitions: Vec<ObjectDefinition>,
+}
+
+/// The resource or generator that defines an object.
+struct ObjectDefinition {
+    kind: String,
+    name: String,
+    place: Place,
 }
 
 impl Quoted {
-    /// Knows the secrets of a kustomization, and what defines its objects. Files that cannot be
-    /// read are for kustomize to name.
+    /// Learns the secrets of a kustomization, and where its objects are defined. Unreadable files
+    /// are skipped, because kustomize reports them.
     pub(in crate::manifest) fn by_kustomize(folder: &Path, root: &Root) -> Self {
         let mut quoted = Self::default();
         for kustomization in Kustomization::read_all(folder, root).unwrap_or_default() {
             quoted.redactor.object(&kustomization.object.json);
             quoted.learn_generators(&kustomization);
-            let resources =
-                list(&kustomization.object.json, "/resources").iter().filter_map(Value::as_str);
-            let resources: Vec<_> =
-                resources.map(|way| files::normal(&kustomization.folder.join(way))).collect();
-            for path in
-                kustomization.references().into_iter().filter(|path| path.under(root).is_file())
-            {
-                let Ok(text) = files::read_text(&path, root) else { continue };
-                // What is no YAML may hold secrets all the same.
-                quoted.redactor.without_secret_maps(&text);
-                let is_resource = resources.contains(&path);
-                for object in yaml::documents(&text, &Arc::new(path)) {
-                    quoted.redactor.object(&object.json);
-                    if is_resource {
-                        quoted.defined.push((
-                            object.kind().to_owned(),
-                            object.name().to_owned(),
-                            object.place,
-                        ));
-                    }
-                }
-            }
+            quoted.learn_referenced_files(&kustomization, root);
         }
         quoted
     }
 
-    /// Knows the passwords and tokens among the values of a Helm chart.
+    /// Learns the passwords and tokens in documents such as the values of a Helm chart.
     pub(in crate::manifest) fn by_documents<'v>(
         documents: impl Iterator<Item = &'v Value>,
     ) -> Self {
         let quoted = Self::default();
-        for values in documents {
-            quoted.redactor.object(values);
-            quoted.learn_values(values, false);
+        for document in documents {
+            quoted.redactor.object(document);
+            quoted.learn_values(document, false);
         }
         quoted
     }
 
+    /// Learns the strings below fields whose names suggest a secret. `is_secret` says whether
+    /// `value` is below such a field already.
     fn learn_values(&self, value: &Value, is_secret: bool) {
         match value {
-            Value::Object(fields) => fields.iter().for_each(|(name, value)| {
-                self.learn_values(value, names::may_hold(name, is_secret));
-            }),
-            Value::Array(items) => items.iter().for_each(|item| self.learn_values(item, is_secret)),
+            Value::Object(fields) => {
+                for (name, field) in fields {
+                    self.learn_values(field, names::may_hold(name, is_secret));
+                }
+            }
+            Value::Array(items) => {
+                for item in items {
+                    self.learn_values(item, is_secret);
+                }
+            }
             Value::String(text) if is_secret => self.redactor.secret(text.as_bytes()),
             _ => {}
+        }
+    }
+
+    fn learn_referenced_files(&mut self, kustomization: &Kustomization, root: &Root) {
+        let resources: Vec<PathBuf> = list(&kustomization.object.json, "/resources")
+            .iter()
+            .filter_map(Value::as_str)
+            .map(|resource| files::normal(&kustomization.folder.join(resource)))
+            .collect();
+
+        for path in kustomization.references() {
+            if !path.under(root).is_file() {
+                continue;
+            }
+            let Ok(text) = files::read_text(&path, root) else { continue };
+            // A file that is not valid YAML may still hold secrets.
+            self.redactor.without_secret_maps(&text);
+
+            let is_resource = resources.contains(&path);
+            for object in yaml::documents(&text, &Arc::new(path)) {
+                self.redactor.object(&object.json);
+                if is_resource {
+                    self.definitions.push(ObjectDefinition {
+                        kind: object.kind().to_owned(),
+                        name: object.name().to_owned(),
+                        place: object.place,
+                    });
+                }
+            }
         }
     }
 
     fn learn_generators(&mut self, kustomization: &Kustomization) {
         for (field, kind) in [("/secretGenerator", "Secret"), ("/configMapGenerator", "ConfigMap")]
         {
-            for (at, entry) in kustomization.object.items_at(field) {
-                let name = entry["name"].as_str().unwrap_or_default().to_owned();
-                self.defined.push((kind.to_owned(), name, kustomization.object.place_of(&at)));
-                if kind == "ConfigMap" {
-                    continue;
-                }
-                let words = |key: &str| list(entry, key).iter().filter_map(Value::as_str);
-                // One without `=` is quoted as it is.
-                let literals = words("/literals").map(ToOwned::to_owned);
-                let paths = words("/files").chain(words("/envs")).chain(entry["env"].as_str());
-                let paths = paths.map(|word| {
-                    kustomization.folder.join(word.split_once('=').map_or(word, |(_, path)| path))
+            for (at, generator) in kustomization.object.items_at(field) {
+                self.definitions.push(ObjectDefinition {
+                    kind: kind.to_owned(),
+                    name: generator["name"].as_str().unwrap_or_default().to_owned(),
+                    place: kustomization.object.place_of(&at),
                 });
-                let kept: Vec<String> = paths
-                    .filter_map(|path| files::read_text(&path, &kustomization.root).ok())
-                    .collect();
-                for secret in literals.chain(
-                    kept.iter()
-                        .flat_map(|text| text.lines().chain([text.as_str()]))
-                        .map(ToOwned::to_owned),
-                ) {
-                    let value = secret.split_once('=').map_or(secret.as_str(), |(_, value)| value);
-                    self.redactor.secret(value.trim_matches(['"', '\'']).as_bytes());
-                    self.redactor.secret(secret.as_bytes());
+                if kind == "Secret" {
+                    self.learn_secret_generator(generator, kustomization);
                 }
             }
         }
     }
 
-    /// The words as they may be shown; where they speak of an object that is defined twice, with
-    /// both places.
-    pub(in crate::manifest) fn redacted(&self, words: &str) -> String {
-        let cut =
-            words.char_indices().map(|(at, _)| at).find(|at| *at >= MOST).unwrap_or(words.len());
-        let mut redacted = self.redactor.quoted(&self.named(&words[..cut]));
+    /// Learns the literals of a `secretGenerator`, and its files both line by line and as a whole.
+    fn learn_secret_generator(&self, generator: &Value, kustomization: &Kustomization) {
+        let strings = |field: &str| list(generator, field).iter().filter_map(Value::as_str);
+        for literal in strings("/literals") {
+            self.learn_secret_entry(literal);
+        }
+
+        for file in strings("/files").chain(strings("/envs")).chain(generator["env"].as_str()) {
+            let path = kustomization.folder.join(without_key(file));
+            let Ok(text) = files::read_text(&path, &kustomization.root) else { continue };
+            for line in text.lines() {
+                self.learn_secret_entry(line);
+            }
+            self.learn_secret_entry(&text);
+        }
+    }
+
+    /// Learns the value of `key=value`, and the whole entry. Kustomize quotes an entry without `=`
+    /// as it is.
+    fn learn_secret_entry(&self, entry: &str) {
+        self.redactor.secret(without_key(entry).trim_matches(['"', '\'']).as_bytes());
+        self.redactor.secret(entry.as_bytes());
+    }
+
+    /// Returns a message in a form that may be shown. If it mentions an object that is defined
+    /// twice, both locations are appended.
+    pub(in crate::manifest) fn redacted(&self, message: &str) -> String {
+        let mut offsets = message.char_indices().map(|(offset, _)| offset);
+        let end = offsets.find(|offset| *offset >= MAX_MESSAGE_BYTES).unwrap_or(message.len());
+        let mut redacted = self.redactor.quoted(&self.replace_objects(&message[..end]));
+
         let mut places: BTreeMap<(&str, &str), Vec<&Place>> = BTreeMap::new();
-        self.defined
-            .iter()
-            .for_each(|(kind, name, place)| places.entry((kind, name)).or_default().push(place));
+        for ObjectDefinition { kind, name, place } in &self.definitions {
+            places.entry((kind.as_str(), name.as_str())).or_default().push(place);
+        }
         for ((kind, name), places) in places {
-            if let [place, again, ..] = places[..]
-                && !name.is_empty()
-                && [kind, name].iter().all(|word| redacted.contains(word))
-            {
+            let [first, second, ..] = places[..] else { continue };
+            if !name.is_empty() && redacted.contains(kind) && redacted.contains(name) {
                 redacted.push_str(&format!(
-                    "; {kind} {name} is defined at {place} and at {again}{REMOVE_ONE}"
+                    "; {kind} {name} is defined at {first} and at {second}{REMOVE_ONE}"
                 ));
             }
         }
         redacted
     }
 
-    /// Whole objects by their kind and name.
-    fn named(&self, words: &str) -> String {
-        let mut named = String::new();
-        let mut rest = words;
-        while let Some(at) = rest.find('{') {
-            named.push_str(&rest[..at]);
-            rest = &rest[at..];
+    /// Replaces each Kubernetes object that a message quotes as JSON with its kind and name, and
+    /// learns the secrets in it.
+    fn replace_objects(&self, message: &str) -> String {
+        let mut replaced = String::new();
+        let mut rest = message;
+        while let Some(brace) = rest.find('{') {
+            replaced.push_str(&rest[..brace]);
+            rest = &rest[brace..];
+
             let mut values = Deserializer::from_str(rest).into_iter::<Value>();
             if let Some(Ok(object)) = values.next()
                 && object["kind"].is_string()
             {
                 self.redactor.object(&object);
                 rest = &rest[values.byte_offset()..];
-                named.push_str(&Object::made(object, Place::default()).key().to_string());
+                replaced.push_str(&Object::made(object, Place::default()).key().to_string());
             } else {
-                named.push('{');
+                replaced.push('{');
                 rest = &rest[1..];
             }
         }
-        named + rest
+        replaced + rest
     }
+}
+
+/// Returns the value of `key=value`, or the whole entry if it has no `=`.
+fn without_key(entry: &str) -> &str {
+    entry.split_once('=').map_or(entry, |(_, value)| value)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
-//! Collects what can name the passwords of a set: its objects, and the Helm values and Compose
-//! variables that they were rendered from.
+//! Teaches a redactor the passwords of a manifest set.
+//!
+//! Passwords can be in the objects, and in the Helm values and Compose variables that the objects
+//! were rendered from.
 
 use crate::{
     base::{
@@ -18,51 +20,45 @@ use std::{collections::BTreeSet, env, path::Path};
 pub(crate) const STAND_IN_PASSWORD: &str = "stand-in-password";
 
 impl ManifestSet {
-    /// Makes the passwords of the set known to a redactor. Those of `--values` come from
-    /// `ChartOptions::teach_secrets`.
+    /// Makes the passwords of the set known to a redactor. The passwords in `--values` files come
+    /// from `ChartOptions::teach_secrets`.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
         self.teach_secrets_under(redactor, Root::CURRENT);
     }
 
-    /// The same for a set that was not read from the current folder.
+    /// Like [`Self::teach_secrets`], for a set whose paths are relative to `root`.
     pub(crate) fn teach_secrets_under(&self, redactor: &Redactor, root: &Root) {
-        let folders: BTreeSet<&Path> =
-            self.objects.iter().flat_map(|object| object.place.file.ancestors().skip(1)).collect();
-        let charts =
-            folders.into_iter().filter(|folder| folder.join("Chart.yaml").under(root).is_file());
-        // A file that cannot be read gave the set no value.
-        let values = charts.filter_map(|chart| {
-            yaml::embedded(&files::read_text(&chart.join("values.yaml"), root).ok()?)
-        });
-        let inputs: Vec<Value> = values.chain(self.compose_inputs(root)).collect();
+        let mut inputs = default_chart_values(self, root);
+        inputs.extend(self.compose_inputs(root));
         redactor.objects(self.objects.iter().map(|object| &object.json).chain(&inputs));
+
         for value in super::ignored_env::private_values(self, root) {
             redactor.secret(value.as_bytes());
         }
         self.teach_names(redactor);
     }
 
-    /// Makes the names of its objects and files known to a redactor, so that it keeps them.
+    /// Makes the names of the set's objects and files known to a redactor, so that it keeps them.
     pub(crate) fn teach_names(&self, redactor: &Redactor) {
-        redactor.learn_names(
-            self.objects
-                .iter()
-                .flat_map(|object| [object.name(), object.written_name(), object.namespace()]),
-        );
+        let object_names = self
+            .objects
+            .iter()
+            .flat_map(|object| [object.name(), object.written_name(), object.namespace()]);
+        redactor.learn_names(object_names);
+
         let places =
             self.objects.iter().flat_map(|object| object.places.values().chain([&object.place]));
         let mut files: Vec<_> = places.map(|place| &place.file).collect();
         files.dedup();
-        redactor.learn_names(
-            files.into_iter().flat_map(|file| file.iter()).filter_map(|part| part.to_str()),
-        );
+        let path_parts = files.into_iter().flat_map(|file| file.iter());
+        redactor.learn_names(path_parts.filter_map(|part| part.to_str()));
     }
 
-    /// The Compose files as they are written, with their variables. The objects have only what
-    /// Compose left of `pa$sword`.
+    /// Returns the Compose files as they are written, with their variables. The objects are not
+    /// enough: of `pa$sword` they have only what is left after Compose has replaced `$sword`.
     pub(crate) fn compose_inputs(&self, root: &Root) -> Vec<Value> {
-        let of_compose = self.objects.iter().filter(|object| object.is_of_compose());
-        let files: BTreeSet<&Path> = of_compose
+        let services = self.objects.iter().filter(|object| object.is_of_compose());
+        let files: BTreeSet<&Path> = services
             .flat_map(|object| object.env_files().chain([object.place.file.as_path()]))
             .collect();
         files
@@ -73,14 +69,33 @@ impl ManifestSet {
     }
 }
 
-/// The text of a Compose file and of its `.env`, and the environment variables that the file names.
+/// Returns the `values.yaml` of each chart that an object of the set comes from.
+fn default_chart_values(set: &ManifestSet, root: &Root) -> Vec<Value> {
+    let folders: BTreeSet<&Path> =
+        set.objects.iter().flat_map(|object| object.place.file.ancestors().skip(1)).collect();
+
+    // A file that cannot be read gave the set no value.
+    folders
+        .into_iter()
+        .filter(|folder| folder.join("Chart.yaml").under(root).is_file())
+        .filter_map(|chart| files::read_text(&chart.join("values.yaml"), root).ok())
+        .filter_map(|text| yaml::embedded(&text))
+        .collect()
+}
+
+/// Returns the text of a Compose file and of its `.env`, and the environment variables that the
+/// file names.
 fn compose_variables(file: &Path, root: &Root) -> Value {
-    let [text, dotenv] = [file, &file.with_file_name(".env")]
-        .map(|file| files::read_text(file, root).unwrap_or_default());
-    let after_signs = text.split('$').skip(1).map(|rest| rest.trim_start_matches('{'));
-    let names = after_signs.filter_map(|rest| {
-        rest.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').next()
-    });
+    let text = files::read_text(file, root).unwrap_or_default();
+    let dotenv = files::read_text(&file.with_file_name(".env"), root).unwrap_or_default();
+
+    let names = text.split('$').skip(1).filter_map(variable_name);
     let environment: Value = names.filter_map(|name| Some((name, env::var(name).ok()?))).collect();
     json!({"file": text, "env": dotenv, "environment": environment})
+}
+
+/// Returns the name of the variable in the text that follows a `$`.
+fn variable_name(after_dollar: &str) -> Option<&str> {
+    let ends_name = |letter: char| !letter.is_ascii_alphanumeric() && letter != '_';
+    after_dollar.trim_start_matches('{').split(ends_name).next()
 }

@@ -1,4 +1,4 @@
-//! What can be asked of a whole set.
+//! The basic methods of [`ManifestSet`]: parsing it, looking up objects, and writing it as YAML.
 
 use super::{helm, ignore::LEFT_OUT, release::MARKER};
 use crate::manifest::{ManifestError, ManifestSet, Object, ObjectKey, Place, object::yaml};
@@ -6,10 +6,10 @@ use serde_json::Value;
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
 impl ManifestSet {
-    /// Reads a text as if it stood in a file of that name.
+    /// Parses YAML text. `file` is only used for the locations of the objects.
     ///
     /// # Errors
-    /// [`ManifestError::NotYaml`] and [`ManifestError::NotAnObject`], with the place.
+    /// [`ManifestError::NotYaml`] or [`ManifestError::NotAnObject`], with the location.
     pub fn parse(text: &str, file: impl AsRef<Path>) -> Result<Self, ManifestError> {
         let mut set = Self::default();
         set.read_in(text, file.as_ref())?;
@@ -17,54 +17,58 @@ impl ManifestSet {
         Ok(set)
     }
 
+    /// Parses the text of a file, and adds its objects and remarks to the set.
     pub(in crate::manifest) fn read_in(
         &mut self,
         text: &str,
         file: &Path,
     ) -> Result<(), ManifestError> {
-        let (documents, mut remarks) =
-            yaml::read(&helm::without_report(text), &Arc::new(file.to_owned())).map_err(
-                |error| ManifestError::NotYaml { place: error.place, words: error.words },
-            )?;
+        let manifests = helm::without_report(text);
+        let (documents, mut remarks) = yaml::read(&manifests, &Arc::new(file.to_owned()))
+            .map_err(|error| ManifestError::NotYaml { place: error.place, words: error.words })?;
+
         self.remarks.append(&mut remarks);
-        documents.into_iter().try_for_each(|document| self.take_in(document))
+        for document in documents {
+            self.take_in(document)?;
+        }
+        Ok(())
     }
 
-    /// The object with this key.
+    /// Returns the object with this kind, namespace and name.
     #[must_use]
     pub fn get(&self, key: &ObjectKey) -> Option<&Object> {
-        let is_meant = |object: &&Object| {
+        self.objects.iter().find(|object| {
             object.name() == key.name
                 && object.kind() == key.kind
                 && object.namespace() == key.namespace
-        };
-        self.objects.iter().find(is_meant)
+        })
     }
 
-    /// All objects of a kind.
+    /// Returns all objects of a kind.
     pub fn of_kind<'s>(&'s self, kind: &str) -> impl Iterator<Item = &'s Object> + use<'s> {
         let kind = kind.to_owned();
         self.objects.iter().filter(move |object| object.kind() == kind)
     }
 
-    /// Adds an object that no file holds; what is said of it points to where the set begins.
+    /// Adds an object that is in no file. It gets the location of the set's first object.
     #[doc(hidden)]
     pub fn add(&mut self, json: Value) {
         let place = self.objects.first().map(|object| object.place.clone()).unwrap_or_default();
         self.objects.push(Object::made(json, place));
     }
 
-    /// Each object's key with its hash (see [`Object::hash`]), for evidence.
+    /// Returns the hash of each object (see [`Object::hash`]) by its key, for the evidence.
     #[doc(hidden)]
     #[must_use]
     pub fn hashes(&self) -> BTreeMap<String, String> {
         self.objects.iter().map(|object| (object.key().to_string(), object.hash())).collect()
     }
 
-    /// All objects as one YAML stream, for evidence; each is headed by the place that it came from.
+    /// Returns all objects as one YAML stream, for the evidence. A comment above each object gives
+    /// its location.
     ///
     /// # Errors
-    /// Where an object cannot be written as YAML, which no object that was read can bring about.
+    /// If an object cannot be written as YAML. That cannot happen to an object that was parsed.
     #[doc(hidden)]
     pub fn to_yaml(&self) -> anyhow::Result<String> {
         let mut text = String::new();
@@ -79,9 +83,10 @@ impl ManifestSet {
         Ok(text)
     }
 
-    /// Whether a stand-in of rendering may be why no object has this name.
+    /// Whether an object of this name may be missing only because rendering used a stand-in for a
+    /// value or a file.
     pub(crate) fn lacks_by_stand_in(&self, name: &str) -> bool {
-        name.contains(MARKER) || self.remarks.iter().any(|(_, words)| words.ends_with(LEFT_OUT))
+        name.contains(MARKER) || self.remarks.iter().any(|(_, remark)| remark.ends_with(LEFT_OUT))
     }
 
     pub(in crate::manifest) fn append(&mut self, mut other: Self) {
@@ -89,8 +94,8 @@ impl ManifestSet {
         self.remarks.append(&mut other.remarks);
     }
 
-    /// Something odd but not fatal.
-    pub(in crate::manifest) fn remark(&mut self, place: Place, words: impl Into<String>) {
-        self.remarks.push((place, words.into()));
+    /// Records a remark on something that is odd but not fatal.
+    pub(in crate::manifest) fn remark(&mut self, place: Place, message: impl Into<String>) {
+        self.remarks.push((place, message.into()));
     }
 }

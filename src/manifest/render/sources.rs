@@ -1,4 +1,5 @@
-//! Finds the files that a manifest set is made from, without rendering it.
+//! Finds the files that a manifest set is made from, and the releases that it declares, without
+//! rendering it.
 
 use super::{
     compose, helm,
@@ -22,37 +23,44 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The files and folders that loading this path reads. What cannot be read is left out: loading
-/// reports it.
+/// Returns the files and folders that loading this path reads. Unreadable ones are left out,
+/// because loading reports them.
 pub(crate) fn sources(path: &Path, options: &LoadOptions) -> BTreeSet<PathBuf> {
-    of_path(path, leads_to_redis, options)
+    collect_for_path(path, leads_to_redis, options)
 }
 
+/// Returns the files and folders that loading reads for a plan that has been made already.
 pub(in crate::manifest) fn sources_of_plan(
     path: &Path,
     plan: Plan,
     options: &LoadOptions,
 ) -> BTreeSet<PathBuf> {
-    of_plan(path, plan, leads_to_redis, options)
+    collect_for_plan(path, plan, leads_to_redis, options)
 }
 
-fn of_path(path: &Path, leads_to_redis: LeadsToRedis, options: &LoadOptions) -> BTreeSet<PathBuf> {
+fn collect_for_path(
+    path: &Path,
+    leads_to_redis: LeadsToRedis,
+    options: &LoadOptions,
+) -> BTreeSet<PathBuf> {
     let root = options.root();
     if let Some(chart) = chart_of_values(path, root) {
         return chart_with_dependencies(chart, root).chain([files::normal(path)]).collect();
     }
-    let mut all = of_plan(path, plan(path, root).unwrap_or_default(), leads_to_redis, options);
-    let project: Vec<PathBuf> =
+
+    let plan = plan(path, root).unwrap_or_default();
+    let mut sources = collect_for_plan(path, plan, leads_to_redis, options);
+
+    let compose_files: Vec<PathBuf> =
         compose::files_of(path, root).into_iter().chain(compose::override_of(path, root)).collect();
-    if project.first().is_some_and(|file| compose::is_compose_file(file, root)) {
-        all.extend(
-            compose::sources(&project, &options.trust).iter().map(|path| files::normal(path)),
-        );
+    if compose_files.first().is_some_and(|file| compose::is_compose_file(file, root)) {
+        let compose_sources = compose::sources(&compose_files, &options.trust);
+        sources.extend(compose_sources.iter().map(|path| files::normal(path)));
     }
-    all
+    sources
 }
 
-fn of_plan(
+fn collect_for_plan(
     path: &Path,
     plan: Plan,
     leads_to_redis: LeadsToRedis,
@@ -60,46 +68,55 @@ fn of_plan(
 ) -> BTreeSet<PathBuf> {
     let root = options.root();
     let helmfiles = helmfiles_in(path, &plan.files, root);
-    let mut all: BTreeSet<PathBuf> =
+    let mut sources: BTreeSet<PathBuf> =
         plan.files.into_iter().chain(helmfiles.iter().cloned()).collect();
+
     let mut releases = Vec::new();
-    for kustomization in plan
-        .kustomizations
-        .iter()
-        .flat_map(|folder| Kustomization::read_all(folder, root).unwrap_or_default())
-    {
-        all.insert(kustomization.object.place.file.to_path_buf());
-        all.extend(
-            kustomization.references().into_iter().filter(|path| path.under(root).is_file()),
-        );
-        releases.extend(of_kustomization(&kustomization, &options.trust));
+    for folder in &plan.kustomizations {
+        for kustomization in Kustomization::read_all(folder, root).unwrap_or_default() {
+            sources.insert(kustomization.object.place.file.to_path_buf());
+            let references = kustomization.references().into_iter();
+            sources.extend(references.filter(|path| path.under(root).is_file()));
+            releases.extend(of_kustomization(&kustomization, &options.trust));
+        }
     }
-    let texts = all.iter().filter_map(|file| {
-        Some((file, files::read_text(file, root).ok().filter(|text| may_declare(text))?))
-    });
-    let objects: Vec<_> = texts
-        .flat_map(|(file, text)| yaml::documents(&text, &files::normal(file).into()))
-        .collect();
+
+    let objects = possible_declarations(&sources, root);
     releases.extend(declarations(&[], &objects, &helmfiles, leads_to_redis, options));
-    all.extend(releases.iter().flat_map(Declared::sources));
-    all.extend(plan.charts.iter().flat_map(|chart| chart_with_dependencies(chart, root)));
-    all.iter().map(|path| files::normal(path)).collect()
+    sources.extend(releases.iter().flat_map(Declared::sources));
+    sources.extend(plan.charts.iter().flat_map(|chart| chart_with_dependencies(chart, root)));
+    sources.iter().map(|path| files::normal(path)).collect()
+}
+
+/// Returns the objects in those of the files that may declare a release.
+fn possible_declarations(sources: &BTreeSet<PathBuf>, root: &Root) -> Vec<Object> {
+    let mut objects = Vec::new();
+    for file in sources {
+        if let Ok(text) = files::read_text(file, root)
+            && may_declare(&text)
+        {
+            objects.extend(yaml::documents(&text, &files::normal(file).into()));
+        }
+    }
+    objects
 }
 
 fn chart_with_dependencies(chart: &Path, root: &Root) -> impl Iterator<Item = PathBuf> {
     Release::folders_of(chart, root).into_iter().flat_map(|chart| helm::chart_files(&chart, root))
 }
 
-/// Whether the files that a path is made from say something about a Redis server.
+/// Whether the files that a path is made from mention a Redis server.
 fn leads_to_redis(path: &Path, options: &LoadOptions) -> bool {
-    // The files of all its declarations count, so none is followed: one may name this path again.
-    has_redis_below(path, options.root())
-        || of_path(&Path::new(".").join(path), |_, _| true, options)
-            .iter()
-            .any(|source| has_redis_below(source, options.root()))
+    if has_redis_below(path, options.root()) {
+        return true;
+    }
+
+    // Count the files of all declarations without following them: one may name this path again.
+    let sources = collect_for_path(&Path::new(".").join(path), |_, _| true, options);
+    sources.iter().any(|source| has_redis_below(source, options.root()))
 }
 
-/// The releases among these objects and in these helmfiles.
+/// Returns the releases that these objects and helmfiles declare.
 pub(in crate::manifest) fn declared(
     objects: &[Object],
     helmfiles: &[PathBuf],
@@ -108,12 +125,13 @@ pub(in crate::manifest) fn declared(
     declared_below(&[], objects, helmfiles, options)
 }
 
-/// The same in a set that other sets lead to. `above` has their ConfigMaps and Secrets.
+/// Like [`declared`], for a set that is itself deployed by other sets. `parent_objects` has the
+/// ConfigMaps and Secrets of those sets.
 pub(in crate::manifest) fn declared_below(
-    above: &[Object],
+    parent_objects: &[Object],
     objects: &[Object],
     helmfiles: &[PathBuf],
     options: &LoadOptions,
 ) -> Vec<Declared> {
-    declarations(above, objects, helmfiles, leads_to_redis, options)
+    declarations(parent_objects, objects, helmfiles, leads_to_redis, options)
 }

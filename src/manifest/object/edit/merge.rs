@@ -1,4 +1,7 @@
-//! Merges Helm values into the text of a map: maps are merged, and anything else is replaced.
+//! Merges Helm values into the text of a YAML map: maps are merged, and anything else is replaced.
+//!
+//! The result is a list of splices, each a byte range with its new text, so that the rest of the
+//! file keeps its comments and layout.
 
 use super::{
     Splice, replaced,
@@ -9,8 +12,10 @@ use super::{
 use crate::manifest::Place;
 use serde_json::Value;
 
-/// Merges into the map that has `key` at `place`. A place without a column is in a text that holds
-/// YAML.
+/// Returns the splices that merge `values` into the map that has `key` at `place`, or `None` if
+/// the text cannot be edited safely.
+///
+/// A place without a column is inside a block of text that itself holds YAML.
 pub(super) fn splices(
     text: &str,
     syntax: &Syntax,
@@ -19,60 +24,103 @@ pub(super) fn splices(
     values: &Value,
 ) -> Option<Vec<Splice>> {
     if place.column > 0 {
-        return into_map(text, syntax, syntax.map_with_key(place)?, values);
+        merge_into_map(text, syntax, syntax.map_with_key(place)?, values)
+    } else {
+        merge_into_embedded_yaml(text, place.line, key, values)
     }
-    let start = line_start(text, place.line)?;
-    let is_inside =
-        |line: &&str| line.trim().is_empty() || indentation(line) >= indentation(&text[start..]);
-    let block: String = text[start..].split_inclusive('\n').take_while(is_inside).collect();
+}
+
+/// Merges into the YAML that begins at `first_line` and ends where the indentation decreases. It
+/// must be a map that has `key`.
+fn merge_into_embedded_yaml(
+    text: &str,
+    first_line: u64,
+    key: &str,
+    values: &Value,
+) -> Option<Vec<Splice>> {
+    let start = line_start(text, first_line)?;
+    let block_indentation = indentation(&text[start..]);
+    let block: String = text[start..]
+        .split_inclusive('\n')
+        .take_while(|line| line.trim().is_empty() || indentation(line) >= block_indentation)
+        .collect();
+
     let syntax = Syntax::of(&block);
     let map = syntax.documents.first().filter(|map| map.value_of(&block, key).is_some())?;
-    let splices = into_map(&block, &syntax, map, values)?;
-    Some(
-        splices
-            .into_iter()
-            .map(|(range, new)| (start + range.start..start + range.end, new))
-            .collect(),
-    )
+    let mut splices = merge_into_map(&block, &syntax, map, values)?;
+
+    // The ranges are relative to the block so far.
+    for (range, _) in &mut splices {
+        range.start += start;
+        range.end += start;
+    }
+    Some(splices)
 }
 
-fn into_map(text: &str, syntax: &Syntax, map: &Node, values: &Value) -> Option<Vec<Splice>> {
-    let (style, mut changed, mut added) =
-        (Style::of(text, &syntax.documents), Vec::new(), Vec::new());
+fn merge_into_map(text: &str, syntax: &Syntax, map: &Node, values: &Value) -> Option<Vec<Splice>> {
+    let style = Style::of(text, &syntax.documents);
+    let mut changes = Vec::new();
+    let mut additions = Vec::new();
+
     for (key, value) in values.as_object()? {
-        match map.value_of(text, key) {
-            node if syntax.is_shared(&node.unwrap_or(map).range) => return None,
-            // A new map would hide the keys that an alias brings.
-            Some(node) if value.is_object() && text[node.range.clone()].starts_with('*') => {
-                return None;
-            }
-            None if value.is_object() && map.value_of(text, "<<").is_some() => return None,
-            Some(node) if value.is_object() && !node.is_list && !node.children.is_empty() => {
-                changed.extend(into_map(text, syntax, node, value)?);
-            }
-            Some(node) => changed.push(
-                extended(text, node, value, style)
-                    .unwrap_or_else(|| replaced(text, node, value, style)),
-            ),
-            None => added.push(with_key(text, map, key, value, style)?),
+        let existing = map.value_of(text, key);
+        // An edit of a shared node would also change its aliases.
+        if syntax.is_shared(&existing.unwrap_or(map).range) {
+            return None;
+        }
+
+        if let Some(node) = existing {
+            changes.extend(merge_into_node(text, syntax, node, value, style)?);
+        } else if value.is_object() && map.value_of(text, "<<").is_some() {
+            // A new map could hide one that the merge key `<<` brings.
+            return None;
+        } else {
+            additions.push(with_key(text, map, key, value, style)?);
         }
     }
-    // Of two insertions at one position, that of the inner map comes first.
-    Some([changed, added].concat())
+
+    // Of two insertions at one position, that of the inner map must come first.
+    Some([changes, additions].concat())
 }
 
-/// Appends to a list of words that only grows, so that its comments stay.
-fn extended(text: &str, list: &Node, value: &Value, style: Style) -> Option<Splice> {
-    let (old, new) = value
-        .as_array()?
-        .split_at_checked(list.children.len())
-        .filter(|(old, _)| list.is_list && !old.is_empty())?;
-    let is_same = list
-        .children
-        .iter()
-        .zip(old)
-        .all(|(entry, value)| value == text[entry.range.clone()].trim_matches(['"', '\'']));
-    with_entries(text, list, new, style).filter(|_| is_same)
+/// Merges `value` into the existing value of a key.
+fn merge_into_node(
+    text: &str,
+    syntax: &Syntax,
+    node: &Node,
+    value: &Value,
+    style: Style,
+) -> Option<Vec<Splice>> {
+    // A new map would hide the keys that an alias brings.
+    if value.is_object() && text[node.range.clone()].starts_with('*') {
+        return None;
+    }
+
+    let is_map_with_keys = !node.is_list && !node.children.is_empty();
+    if value.is_object() && is_map_with_keys {
+        return merge_into_map(text, syntax, node, value);
+    }
+
+    let splice = append_to_list(text, node, value, style)
+        .unwrap_or_else(|| replaced(text, node, value, style));
+    Some(vec![splice])
+}
+
+/// Appends to a list instead of replacing it, so that its comments stay. Returns `None` unless
+/// `value` is a list that begins with the strings that are already there.
+fn append_to_list(text: &str, list: &Node, value: &Value, style: Style) -> Option<Splice> {
+    if !list.is_list || list.children.is_empty() {
+        return None;
+    }
+
+    let (old_items, new_items) = value.as_array()?.split_at_checked(list.children.len())?;
+    for (entry, item) in list.children.iter().zip(old_items) {
+        let entry_text = text[entry.range.clone()].trim_matches(['"', '\'']);
+        if item.as_str() != Some(entry_text) {
+            return None;
+        }
+    }
+    with_entries(text, list, new_items, style)
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
 //! Changes the text of a manifest in place, so that comments, order and line ends stay.
+//!
+//! An [`Edit`] describes a change. It is turned into splices, each of which replaces one byte range
+//! of the text. The rest of the file is not touched.
 
 mod merge;
 mod objects;
@@ -13,53 +16,63 @@ use std::{ops::Range, path::Path};
 use style::{Style, is_json};
 use syntax::{Node, Syntax, indentation, line_start};
 
-/// A value may follow its name this many lines later, or as long as the lines are indented below
-/// it.
-const REACH: usize = 4;
+/// How many lines [`Edit::Replace`] searches whatever their indentation, since a value may follow
+/// its name on a later line. After these it goes on while lines are indented below the first.
+const SEARCHED_LINES: usize = 4;
 
+/// A byte range of the old text, and the text that replaces it.
 type Splice = (Range<usize>, String);
 
 /// One change of one file.
 #[derive(Clone, Debug)]
 pub(crate) enum Edit {
-    /// Gives the key or list entry at `place` this value, below these new keys if there are any.
+    /// Sets the key or list entry at `place` to `value`. If there are `keys`, they are added as
+    /// nested maps, and the innermost one gets the value.
     Set { place: Place, is_entry: bool, keys: Vec<String>, value: Value },
-    /// Appends to the list of the key at `place`, or to its command line if that is one text.
+    /// Appends to the list under the key at `place`, or to a command line written as one string.
     Push { place: Place, values: Vec<Value> },
-    /// Puts entries before those of the block list of the key at `place`.
+    /// Inserts entries at the start of the block list under the key at `place`.
     Prepend { place: Place, values: Vec<Value> },
-    /// Replaces the first `from` behind the first `after`, from the line of `place` on.
+    /// Replaces the first `from` that follows the first `after`, starting at the line of `place`.
     Replace { place: Place, after: String, from: String, to: String },
-    /// Inserts lines above this one, with its indentation.
+    /// Inserts lines above the line of `place`, with the same indentation.
     Insert { place: Place, lines: Vec<String> },
     /// Appends a line to the file.
     Append { place: Place, line: String },
-    /// Removes this line.
+    /// Removes the line of `place`.
     Remove { place: Place },
     /// Appends a document to the file.
     Document { place: Place, object: Value },
     /// Merges Helm values into the map that has `key` at `place`.
     Merge { place: Place, key: String, values: Value },
-    /// The first of these that fits the text. All are in one file.
+    /// Makes the first of these edits that fits the text. All of them are in the same file.
     FirstOf(Vec<Self>),
 }
 
+/// A splice together with the range that must not be part of an aliased value.
+struct PlannedSplice {
+    splice: Splice,
+    affected: Range<usize>,
+}
+
 impl Edit {
-    /// Sets a field of an object. Maps that are missing on the way are made.
+    /// Sets the field at the pointer `at`. Missing parent maps are created.
     pub(crate) fn set(object: &Object, at: &str, value: impl Into<Value>) -> Self {
-        let (mut known, mut keys) = (at, Vec::new());
-        while let Some((parent, key)) =
-            known.rsplit_once('/').filter(|_| !object.places.contains_key(known))
+        let mut existing = at;
+        let mut keys = Vec::new();
+        while !object.places.contains_key(existing)
+            && let Some((parent, key)) = existing.rsplit_once('/')
         {
             keys.insert(0, pointer::unescape(key));
-            known = parent;
+            existing = parent;
         }
-        let is_entry = pointer::parent(known)
+
+        let is_entry = pointer::parent(existing)
             .is_none_or(|parent| object.at(parent).is_some_and(Value::is_array));
-        Self::Set { place: object.place_of(known), is_entry, keys, value: value.into() }
+        Self::Set { place: object.place_of(existing), is_entry, keys, value: value.into() }
     }
 
-    /// Appends to a list of an object, which may be missing.
+    /// Appends to the list at the pointer `at`. A missing list is created.
     pub(crate) fn push(object: &Object, at: &str, value: Value) -> Self {
         match object.at(at) {
             Some(Value::Array(_)) => Self::Push { place: object.place_of(at), values: vec![value] },
@@ -76,6 +89,7 @@ impl Edit {
         }
     }
 
+    /// Returns the file that the edit changes, or `None` for an empty [`Self::FirstOf`].
     pub(crate) fn file(&self) -> Option<&Path> {
         match self {
             Self::Set { place, .. }
@@ -91,88 +105,57 @@ impl Edit {
         }
     }
 
-    /// A map as a new file would have it, without the last line end.
+    /// Formats a map as the YAML of a new file, without the final line end.
     pub(crate) fn yaml(map: &Value) -> String {
         Style::of("", &[]).fields(map, 0).trim_start().to_owned()
     }
 
-    /// What to put where, with `\n` for line ends. Text that an alias repeats elsewhere is never
-    /// changed.
+    /// Returns the text with all edits made. Returns `None` if an edit does not fit, if two edits
+    /// overlap, or if a JSON file would no longer be JSON.
+    pub(crate) fn apply<'e>(
+        text: &str,
+        edits: impl IntoIterator<Item = &'e Self>,
+    ) -> Option<String> {
+        let body = text.trim_start_matches('\u{feff}');
+        let byte_order_mark = &text[..text.len() - body.len()];
+
+        let syntax = Syntax::of(body);
+        let mut splices = Vec::new();
+        for edit in edits {
+            splices.extend(edit.splices(body, &syntax)?);
+        }
+
+        let edited = spliced(body, splices)?;
+        if is_json(body) && !is_json(&edited) {
+            return None;
+        }
+        Some(byte_order_mark.to_owned() + &edited)
+    }
+
+    /// Returns the splices that make this edit, with `\n` for line ends. Returns `None` if the edit
+    /// does not fit, or would change text that an alias repeats elsewhere.
     fn splices(&self, text: &str, syntax: &Syntax) -> Option<Vec<Splice>> {
         let style = Style::of(text, &syntax.documents);
-        let (splice, changed) = match self {
+        let planned = match self {
             Self::Set { place, is_entry, keys, value } => {
                 let node = syntax
                     .find(text, place, *is_entry)
                     .or_else(|| syntax.find(text, place, !is_entry))?;
-                let splice = match keys.split_first() {
-                    None => replaced(text, node, value, style),
-                    Some((key, below)) => {
-                        let value = below
-                            .iter()
-                            .rev()
-                            .fold(value.clone(), |value, key| serde_json::json!({ key: value }));
-                        with_key(text, node, key, &value, style)?
-                    }
-                };
-                (splice, node.range.clone())
+                plan_set(text, node, keys, value, style)?
             }
             Self::Push { place, values } => {
-                let node = syntax.find(text, place, false)?;
-                (
-                    if node.is_list {
-                        with_entries(text, node, values, style)?
-                    } else {
-                        with_words(text, node, values)?
-                    },
-                    node.range.clone(),
-                )
+                plan_push(text, syntax.find(text, place, false)?, values, style)?
             }
             Self::Prepend { place, values } => {
-                let list =
-                    syntax.find(text, place, false).filter(|node| node.is_list && !node.is_flow)?;
-                let (indent, colon) = (list.dash(text)?, list.key?.0);
-                let end = colon + text[colon..].find(['\r', '\n'])?;
-                let entries = values
-                    .iter()
-                    .map(|value| format!("\n{:indent$}- {}", "", style.entry(value, indent + 2)));
-                ((end..end, entries.collect()), list.range.clone())
+                plan_prepend(text, syntax.find(text, place, false)?, values, style)?
             }
-            Self::Replace { place, after, from, to } => {
-                let start = line_start(text, place.line)?;
-                let is_near = |(index, line): &(usize, &str)| {
-                    *index < REACH || indentation(line) > indentation(&text[start..])
-                };
-                let length: usize = text[start..]
-                    .split_inclusive('\n')
-                    .enumerate()
-                    .take_while(is_near)
-                    .map(|(_, line)| line.len())
-                    .sum();
-                let near = &text[start..start + length];
-                let behind = near.find(after)? + after.len();
-                let at = start + behind + near[behind..].find(from)?;
-                ((at..at + from.len(), to.clone()), at..at + from.len())
-            }
-            Self::Insert { place, lines } => {
-                let start = line_start(text, place.line)?;
-                let indent = &text[start..start + indentation(&text[start..])];
-                (
-                    (start..start, lines.iter().map(|line| format!("{indent}{line}\n")).collect()),
-                    start + indent.len()..start + indent.len(),
-                )
-            }
-            Self::Remove { place } => {
-                let start = line_start(text, place.line)?;
-                let line = text[start..].split_inclusive('\n').next()?;
-                (
-                    (start..start + line.len(), String::new()),
-                    start + indentation(line)..start + indentation(line),
-                )
-            }
+            Self::Replace { place, after, from, to } => plan_replace(text, place, after, from, to)?,
+            Self::Insert { place, lines } => plan_insert(text, place, lines)?,
+            Self::Remove { place } => plan_remove(text, place)?,
             Self::Append { line, .. } => return Some(vec![at_end(text, line)]),
             Self::Document { object, .. } => {
-                return Some(vec![at_end(text, &format!("---{}", style.fields(object, 0)))]);
+                let document = format!("---{}", style.fields(object, 0));
+                return Some(vec![at_end(text, &document)]);
             }
             Self::Merge { place, key, values } => {
                 return merge::splices(text, syntax, place, key, values);
@@ -181,166 +164,284 @@ impl Edit {
                 return edits.iter().find_map(|edit| edit.splices(text, syntax));
             }
         };
-        Some(vec![splice]).filter(|_| !syntax.is_shared(&changed))
-    }
 
-    /// The text with all these edits; `None` if one of them does not fit, two overlap, or JSON
-    /// would stop being JSON.
-    pub(crate) fn apply<'e>(
-        text: &str,
-        edits: impl IntoIterator<Item = &'e Self>,
-    ) -> Option<String> {
-        let (mark, text) = text.split_at(text.len() - text.trim_start_matches('\u{feff}').len());
-        let syntax = Syntax::of(text);
-        let splices = edits
-            .into_iter()
-            .map(|edit| edit.splices(text, &syntax))
-            .collect::<Option<Vec<_>>>()?;
-        Some(
-            mark.to_owned()
-                + &spliced(text, splices.concat())
-                    .filter(|edited| !is_json(text) || is_json(edited))?,
-        )
+        if syntax.is_shared(&planned.affected) {
+            return None;
+        }
+        Some(vec![planned.splice])
     }
 }
 
+fn plan_set(
+    text: &str,
+    node: &Node,
+    keys: &[String],
+    value: &Value,
+    style: Style,
+) -> Option<PlannedSplice> {
+    let splice = match keys.split_first() {
+        None => replaced(text, node, value, style),
+        Some((outer_key, inner_keys)) => {
+            let mut nested = value.clone();
+            for key in inner_keys.iter().rev() {
+                nested = serde_json::json!({ key: nested });
+            }
+            with_key(text, node, outer_key, &nested, style)?
+        }
+    };
+    Some(PlannedSplice { splice, affected: node.range.clone() })
+}
+
+fn plan_push(text: &str, node: &Node, values: &[Value], style: Style) -> Option<PlannedSplice> {
+    let splice = if node.is_list {
+        with_entries(text, node, values, style)?
+    } else {
+        append_words(text, node, values)?
+    };
+    Some(PlannedSplice { splice, affected: node.range.clone() })
+}
+
+fn plan_prepend(text: &str, list: &Node, values: &[Value], style: Style) -> Option<PlannedSplice> {
+    if !list.is_list || list.is_flow {
+        return None;
+    }
+
+    let indent = list.dash(text)?;
+    let after_colon = list.key?.after_colon;
+    let key_line_end = after_colon + text[after_colon..].find(['\r', '\n'])?;
+    let entries: String = values
+        .iter()
+        .map(|value| format!("\n{:indent$}- {}", "", style.entry(value, indent + 2)))
+        .collect();
+    let splice = (key_line_end..key_line_end, entries);
+    Some(PlannedSplice { splice, affected: list.range.clone() })
+}
+
+fn plan_replace(
+    text: &str,
+    place: &Place,
+    after: &str,
+    from: &str,
+    to: &str,
+) -> Option<PlannedSplice> {
+    let start = line_start(text, place.line)?;
+    let first_indent = indentation(&text[start..]);
+    let mut search_end = start;
+    for (index, line) in text[start..].split_inclusive('\n').enumerate() {
+        if index >= SEARCHED_LINES && indentation(line) <= first_indent {
+            break;
+        }
+        search_end += line.len();
+    }
+
+    let range = find_after(&text[..search_end], start, after, from)?;
+    Some(PlannedSplice { splice: (range.clone(), to.to_owned()), affected: range })
+}
+
+fn plan_insert(text: &str, place: &Place, lines: &[String]) -> Option<PlannedSplice> {
+    let start = line_start(text, place.line)?;
+    let content_start = start + indentation(&text[start..]);
+    let indent = &text[start..content_start];
+    let inserted: String = lines.iter().map(|line| format!("{indent}{line}\n")).collect();
+    Some(PlannedSplice { splice: (start..start, inserted), affected: content_start..content_start })
+}
+
+fn plan_remove(text: &str, place: &Place) -> Option<PlannedSplice> {
+    let start = line_start(text, place.line)?;
+    let line = text[start..].split_inclusive('\n').next()?;
+    let content_start = start + indentation(line);
+    let splice = (start..start + line.len(), String::new());
+    Some(PlannedSplice { splice, affected: content_start..content_start })
+}
+
+/// Returns the range of the first `wanted` that follows the first `after`, searching from `start`.
+fn find_after(text: &str, start: usize, after: &str, wanted: &str) -> Option<Range<usize>> {
+    let search_start = start + text[start..].find(after)? + after.len();
+    let wanted_start = search_start + text[search_start..].find(wanted)?;
+    Some(wanted_start..wanted_start + wanted.len())
+}
+
+/// Applies the splices, using the text's own line ends. Returns `None` if two splices overlap.
 fn spliced(text: &str, mut splices: Vec<Splice>) -> Option<String> {
     splices.sort_by_key(|(range, _)| (range.start, range.end));
     splices.dedup();
-    let (mut edited, mut done) = (String::new(), 0);
-    for (range, new) in splices {
-        edited += text.get(done..range.start)?;
-        edited += &if text.contains("\r\n") { new.replace('\n', "\r\n") } else { new };
-        done = range.end;
+
+    let uses_crlf = text.contains("\r\n");
+    let mut edited = String::new();
+    let mut copied_up_to = 0;
+    for (range, replacement) in splices {
+        edited += text.get(copied_up_to..range.start)?;
+        if uses_crlf {
+            edited += &replacement.replace('\n', "\r\n");
+        } else {
+            edited += &replacement;
+        }
+        copied_up_to = range.end;
     }
-    Some(edited + &text[done..])
+    Some(edited + &text[copied_up_to..])
 }
 
+/// Returns the splice that appends lines to the text.
 fn at_end(text: &str, lines: &str) -> Splice {
-    let start = if text.ends_with('\n') { "" } else { "\n" };
-    (text.len()..text.len(), format!("{start}{lines}\n"))
+    let missing_line_end = if text.ends_with('\n') { "" } else { "\n" };
+    (text.len()..text.len(), format!("{missing_line_end}{lines}\n"))
 }
 
+/// Returns the splice that replaces the node with `value`.
 fn replaced(text: &str, node: &Node, value: &Value, style: Style) -> Splice {
-    let is_block =
-        !node.is_flow && !node.children.is_empty() || node.is_flow && style::has_script(value);
-    let end = text[..node.range.end].trim_end().len();
-    let is_text = |colon: usize| text[colon..].trim_start().starts_with(['|', '>']);
-    // A block scalar would take in a comment that follows.
+    let is_block_collection = !node.is_flow && !node.children.is_empty();
+    let end = content_end(text, node);
+    let Some(key) = node.key else {
+        if is_block_collection {
+            return (node.range.start..end, style.entry(value, node.indent()));
+        }
+        return (node.range.clone(), style.inline(value));
+    };
+
+    let start = key.after_colon;
+    let is_block_scalar = text[start..].trim_start().starts_with(['|', '>']);
+    if is_block_scalar {
+        let line_end = end + text[end..].find(['\r', '\n']).unwrap_or(0);
+        return replace_keeping_comment(text, start..line_end, style.after_key(value, key.indent));
+    }
+
+    let has_script = style::has_script(value);
+    let script_replaces_flow = node.is_flow && has_script;
+    let prefers_block = is_block_collection || script_replaces_flow || node.range.is_empty();
     let ends_line = text[end..].lines().next().is_none_or(str::is_empty);
-    match node.key {
-        Some((colon, _))
-            if value.is_string()
-                && !ends_line
-                && (is_block || node.range.is_empty())
-                && !is_text(colon) =>
-        {
-            (colon..end.max(colon), format!(" {}", style.inline(value)))
-        }
-        Some((colon, indent)) if is_text(colon) => {
-            let end = end + text[end..].find(['\r', '\n']).unwrap_or(0);
-            with_comment(text, colon..end, style.after_key(value, indent))
-        }
-        Some((colon, indent))
-            if is_block || node.range.is_empty() || ends_line && style::has_script(value) =>
-        {
-            with_comment(text, colon..end.max(colon), style.after_key(value, indent))
-        }
-        None if is_block && !node.is_flow => {
-            (node.range.start..end, style.entry(value, node.indent()))
-        }
-        _ => (node.range.clone(), style.inline(value)),
+    let after_colon = start..end.max(start);
+    if prefers_block && value.is_string() && !ends_line {
+        // A block scalar would take in the comment that follows.
+        (after_colon, format!(" {}", style.inline(value)))
+    } else if prefers_block || (ends_line && has_script) {
+        replace_keeping_comment(text, after_colon, style.after_key(value, key.indent))
+    } else {
+        (node.range.clone(), style.inline(value))
     }
 }
 
 /// Replaces what follows a colon, and keeps the comment on the first line of a block.
-fn with_comment(text: &str, old: Range<usize>, mut new: String) -> Splice {
+fn replace_keeping_comment(text: &str, old: Range<usize>, mut replacement: String) -> Splice {
     let header = text[old.clone()].lines().next().unwrap_or_default();
-    if let Some(at) = header.find(" #").filter(|at| !header[..*at].contains(['"', '\''])) {
-        new.insert_str(new.find('\n').unwrap_or(new.len()), &header[at..]);
+    if let Some(comment_start) = header.find(" #")
+        && !header[..comment_start].contains(['"', '\''])
+    {
+        let first_line_end = replacement.find('\n').unwrap_or(replacement.len());
+        replacement.insert_str(first_line_end, &header[comment_start..]);
     }
-    (old, new)
+    (old, replacement)
 }
 
+/// Returns the splice that adds a key to a map. Returns `None` if the node is no map, or already
+/// has the key.
 fn with_key(text: &str, map: &Node, key: &str, value: &Value, style: Style) -> Option<Splice> {
     if map.is_list || map.value_of(text, key).is_some() {
         return None;
     }
-    let has_flow = map
-        .children
-        .iter()
-        .any(|child| child.is_flow && !child.is_list && !child.children.is_empty());
-    let (in_line, field) = (style.inline_field(key, value), serde_json::json!({ key: value }));
-    // People write short fields beside the plain values of a map, and lists of objects at its end.
-    let is_short = !map.is_flow && map.indent() > 0 && !value[0].is_object();
-    let plain = map
-        .children
-        .iter()
-        .skip(1)
-        .step_by(2)
-        .rfind(|child| is_short && child.children.is_empty() && !child.is_flow);
-    match (plain.or(map.children.last()), map.key) {
-        (None, Some(_)) if map.range.is_empty() => Some(replaced(text, map, &field, style)),
-        (None, _) => map.is_flow.then(|| (map.range.clone(), style.inline(&field))),
-        (Some(last), _) if map.is_flow => {
-            Some((last.range.end..last.range.end, format!(", {in_line}")))
+
+    let field = serde_json::json!({ key: value });
+    let Some(previous) = value_before_new_key(map, value) else {
+        let is_blank_value = map.key.is_some() && map.range.is_empty();
+        if is_blank_value {
+            return Some(replaced(text, map, &field, style));
         }
-        (Some(last), _) if has_flow && !style::has_script(&field) => {
-            Some(below(text, last, format!("\n{:1$}{in_line}", "", map.indent())))
-        }
-        (Some(last), _) => Some(below(text, last, style.fields(&field, map.indent()))),
+        return map.is_flow.then(|| (map.range.clone(), style.inline(&field)));
+    };
+
+    let inline_field = style.inline_field(key, value);
+    if map.is_flow {
+        let end = previous.range.end;
+        return Some((end..end, format!(", {inline_field}")));
     }
+
+    let indent = map.indent();
+    let added = if map.children.iter().any(is_filled_flow_map) && !style::has_script(&field) {
+        format!("\n{:indent$}{inline_field}", "")
+    } else {
+        style.fields(&field, indent)
+    };
+    Some(insert_below(text, previous, added))
 }
 
+fn is_filled_flow_map(node: &Node) -> bool {
+    node.is_flow && !node.is_list && !node.children.is_empty()
+}
+
+/// Returns the value of the map after which a new key goes, or `None` if the map is empty.
+///
+/// People write short fields beside the scalar values of a map, and lists of objects at its end.
+fn value_before_new_key<'n>(map: &'n Node, new_value: &Value) -> Option<&'n Node> {
+    let is_nested_block_map = !map.is_flow && map.indent() > 0;
+    let is_list_of_objects = new_value[0].is_object();
+    if !is_nested_block_map || is_list_of_objects {
+        return map.children.last();
+    }
+
+    let mut values = map.children.iter().skip(1).step_by(2);
+    let last_scalar = values.rfind(|value| value.children.is_empty() && !value.is_flow);
+    last_scalar.or(map.children.last())
+}
+
+/// Returns the splice that appends entries to a list.
 fn with_entries(text: &str, list: &Node, values: &[Value], style: Style) -> Option<Splice> {
     let Some(last) = list.children.last() else {
         return Some((list.range.clone(), style.inline(&values.to_vec().into())));
     };
+
     if list.is_flow {
-        return Some((
-            last.range.end..last.range.end,
-            values.iter().map(|value| format!(", {}", style.inline(value))).collect(),
-        ));
+        let entries: String =
+            values.iter().map(|value| format!(", {}", style.inline(value))).collect();
+        return Some((last.range.end..last.range.end, entries));
     }
+
     let indent = list.dash(text)?;
-    let entry = |value: &Value| {
-        if last.is_flow { style.inline(value) } else { style.entry(value, indent + 2) }
-    };
-    Some(below(
-        text,
-        last,
-        values.iter().map(|value| format!("\n{:indent$}- {}", "", entry(value))).collect(),
-    ))
+    let mut entries = String::new();
+    for value in values {
+        let entry = if last.is_flow { style.inline(value) } else { style.entry(value, indent + 2) };
+        entries += &format!("\n{:indent$}- {entry}", "");
+    }
+    Some(insert_below(text, last, entries))
 }
 
-/// Appends words to a command line: on a line of their own if it has several.
-fn with_words(text: &str, node: &Node, words: &[Value]) -> Option<Splice> {
-    let written = text[node.range.clone()].trim_end();
-    if !node.children.is_empty() || node.is_flow || written.is_empty() || written.starts_with('*') {
+/// Returns the splice that appends words to a command line. They get a line of their own if the
+/// command has several lines.
+fn append_words(text: &str, node: &Node, words: &[Value]) -> Option<Splice> {
+    let command = text[node.range.clone()].trim_end();
+    let is_collection = !node.children.is_empty() || node.is_flow;
+    let is_alias = command.starts_with('*');
+    if is_collection || is_alias || command.is_empty() {
         return None;
     }
-    let words = words
+
+    let words: Vec<&str> = words
         .iter()
         .map(|word| word.as_str().filter(|word| !word.is_empty()))
-        .collect::<Option<Vec<_>>>()?
-        .join(" ");
-    let end = node.range.start + written.len();
-    let last_line = text[..end].rfind('\n').map_or(0, |at| at + 1);
-    let is_on_own_line = node.key.is_some_and(|(colon, _)| colon <= last_line);
-    let separator = if is_on_own_line {
-        format!("\n{:1$}", "", indentation(&text[last_line..]))
+        .collect::<Option<_>>()?;
+
+    let end = node.range.start + command.len();
+    let last_line_start = text[..end].rfind('\n').map_or(0, |line_end| line_end + 1);
+    let ends_below_key = node.key.is_some_and(|key| key.after_colon <= last_line_start);
+    let separator = if ends_below_key {
+        format!("\n{:1$}", "", indentation(&text[last_line_start..]))
     } else {
         " ".into()
     };
-    let at = end - usize::from(node.is_quoted);
-    Some((at..at, separator + &words))
+
+    // The words go inside the closing quote.
+    let offset = if node.is_quoted { end - 1 } else { end };
+    Some((offset..offset, separator + &words.join(" ")))
 }
 
-/// An insertion at the end of the line on which the node ends, behind its comment.
-fn below(text: &str, node: &Node, added: String) -> Splice {
-    let end = text[..node.range.end].trim_end().len();
-    let end = end + text[end..].find(['\r', '\n']).unwrap_or(text.len() - end);
-    (end..end, added)
+/// Returns the splice that inserts text at the end of the node's last line, after any comment.
+fn insert_below(text: &str, node: &Node, added: String) -> Splice {
+    let end = content_end(text, node);
+    let line_end = end + text[end..].find(['\r', '\n']).unwrap_or(text.len() - end);
+    (line_end..line_end, added)
+}
+
+/// Returns the offset at which the node ends, not counting trailing white space.
+fn content_end(text: &str, node: &Node) -> usize {
+    text[..node.range.end].trim_end().len()
 }
 
 #[cfg(test)]

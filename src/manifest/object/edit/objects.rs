@@ -1,7 +1,10 @@
-//! Applies edits to objects instead of files, so that a repair can be judged before any file has
-//! it.
+//! Applies edits to objects instead of files, so that a repair can be checked before it is written.
+//!
+//! An edit names its target by a [`Place`], which normally is a file, a line and a column.
+//! [`addressed`] puts the object's index and the field's JSON pointer where the file name was. The
+//! edits that are then computed from that set lead back to fields.
 
-use super::{Edit, Splice, at_end, spliced, syntax::line_start};
+use super::{Edit, Splice, at_end, find_after, spliced, syntax::line_start};
 use crate::manifest::{
     ManifestSet, Object, Place,
     object::{json, pointer},
@@ -10,177 +13,232 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The index of an object and the pointer to its field.
-type Address = (usize, String);
+/// A field of one of the objects of a set.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct FieldAddress {
+    object_index: usize,
+    pointer: String,
+}
 
-/// The same set, where each place is the address of its field. The first line of a text is line 2.
+impl FieldAddress {
+    /// Decodes a place of an [`addressed`] set. Returns `None` if the place is no address.
+    fn from_place(place: &Place) -> Option<Self> {
+        let path = place.file.to_str()?;
+        let pointer_start = path.find('/').unwrap_or(path.len());
+        let (index, at) = path.split_at(pointer_start);
+        Some(Self { object_index: index.parse().ok()?, pointer: at.to_owned() })
+    }
+}
+
+/// Returns a copy of the set in which each place is the address of its field.
+///
+/// The field itself is on line 1, so the first line of a string value is line 2.
 pub(crate) fn addressed(set: &ManifestSet) -> ManifestSet {
     let mut set = set.clone();
     for (index, object) in set.objects.iter_mut().enumerate() {
-        let address =
-            |at: &str| Place { line: 1, column: 1, ..Place::of_file(format!("{index}{at}")) };
-        let mut open = vec![(String::new(), &object.json)];
-        while let Some((at, value)) = open.pop() {
-            open.extend(
-                value
-                    .as_object()
-                    .into_iter()
-                    .flatten()
-                    .map(|(key, value)| (pointer::join(&at, key), value)),
-            );
-            open.extend(
-                value
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .enumerate()
-                    .map(|(index, item)| (format!("{at}/{index}"), item)),
-            );
-            object.places.insert(at.clone(), address(&at));
+        for at in all_pointers(&object.json) {
+            let place = address_as_place(index, &at);
+            object.places.insert(at, place);
         }
-        object.place = address("");
+        object.place = address_as_place(index, "");
     }
     set
 }
 
-fn address(place: &Place) -> Option<Address> {
-    let path = place.file.to_str()?;
-    let (index, at) = path.split_at(path.find('/').unwrap_or(path.len()));
-    Some((index.parse().ok()?, at.to_owned()))
+fn address_as_place(object_index: usize, at: &str) -> Place {
+    Place { line: 1, column: 1, ..Place::of_file(format!("{object_index}{at}")) }
+}
+
+/// Returns the JSON pointers of a value and of everything in it.
+fn all_pointers(root: &Value) -> Vec<String> {
+    let mut pointers = Vec::new();
+    let mut pending = vec![(String::new(), root)];
+    while let Some((at, value)) = pending.pop() {
+        match value {
+            Value::Object(fields) => {
+                for (key, field) in fields {
+                    pending.push((pointer::join(&at, key), field));
+                }
+            }
+            Value::Array(items) => {
+                for (index, item) in items.iter().enumerate() {
+                    pending.push((format!("{at}/{index}"), item));
+                }
+            }
+            _ => {}
+        }
+        pointers.push(at);
+    }
+    pointers
 }
 
 impl Object {
-    fn is_encoded(&self, at: &str) -> bool {
+    fn is_base64_field(&self, at: &str) -> bool {
         self.kind() == "Secret" && at.starts_with("/data/")
     }
 
-    /// The text of a field, decoded if it is data of a Secret.
+    /// Returns the string at a pointer. The data of a Secret is decoded.
     pub(crate) fn text_at(&self, at: &str) -> Option<String> {
-        if self.is_encoded(at) {
+        if self.is_base64_field(at) {
             String::from_utf8(json::bytes(self.at(at)?)?).ok()
         } else {
             self.str_at(at).map(str::to_owned)
         }
     }
 
+    /// Sets the string at a pointer. The data of a Secret is encoded.
     pub(in crate::manifest) fn set_text(&mut self, at: &str, text: String) {
-        let written = if self.is_encoded(at) { STANDARD.encode(text) } else { text };
-        pointer::set(&mut self.json, at, written.into());
+        let stored = if self.is_base64_field(at) { STANDARD.encode(text) } else { text };
+        pointer::set(&mut self.json, at, stored.into());
     }
 }
 
 impl ManifestSet {
-    /// The object at a place of [`addressed`], with the text or the line there.
+    /// Returns the object and the line of text that a place of an [`addressed`] set refers to.
     pub(crate) fn written_at(&self, place: &Place) -> Option<(&Object, String)> {
-        let (index, at) = address(place)?;
-        let object = self.objects.get(index)?;
-        let text = object.text_at(&at)?;
-        Some((object, text[start_of(&text, place)..].lines().next()?.trim().to_owned()))
+        let address = FieldAddress::from_place(place)?;
+        let object = self.objects.get(address.object_index)?;
+        let text = object.text_at(&address.pointer)?;
+        let line = text[line_offset(&text, place)..].lines().next()?;
+        Some((object, line.trim().to_owned()))
     }
 
-    /// An [`addressed`] set with these edits; `None` if one does not fit.
+    /// Returns a copy of an [`addressed`] set with the edits made, or `None` if one does not fit.
     pub(crate) fn edited(&self, edits: &[Edit]) -> Option<Self> {
-        let mut editor = Editor { set: self.clone(), splices: BTreeMap::new() };
-        edits.iter().try_for_each(|edit| editor.apply(edit))?;
-        for ((index, at), splices) in editor.splices {
-            let object = &mut editor.set.objects[index];
-            object.set_text(&at, spliced(&object.text_at(&at)?, splices)?);
+        let mut editor = ObjectEditor { set: self.clone(), splices: BTreeMap::new() };
+        for edit in edits {
+            editor.apply(edit)?;
         }
-        Some(editor.set)
+        editor.finish()
     }
 }
 
-fn start_of(text: &str, place: &Place) -> usize {
+/// Returns the offset of the place's line in a field's text, or 0 if the text has no such line.
+fn line_offset(text: &str, place: &Place) -> usize {
     line_start(text, place.line.saturating_sub(1)).unwrap_or(0)
 }
 
-struct Editor {
+/// Makes edits to a copy of a set. Its methods return `None` if an edit does not fit.
+struct ObjectEditor {
     set: ManifestSet,
-    /// Texts change last, because edits count their old lines.
-    splices: BTreeMap<Address, Vec<Splice>>,
+    /// Changes inside strings. They are made last, because edits refer to the old line numbers.
+    splices: BTreeMap<FieldAddress, Vec<Splice>>,
 }
 
-impl Editor {
+impl ObjectEditor {
     fn apply(&mut self, edit: &Edit) -> Option<()> {
         match edit {
-            Edit::Set { place, keys, value, .. } => self.set(address(place)?, keys, value),
-            Edit::Push { place, values } => {
-                self.list(place).map(|list| list.extend_from_slice(values))
-            }
+            Edit::Set { place, keys, value, .. } => self.set_field(place, keys, value)?,
+            Edit::Push { place, values } => self.list_at(place)?.extend_from_slice(values),
             Edit::Prepend { place, values } => {
-                self.list(place).map(|list| *list = [&values[..], list].concat())
+                let list = self.list_at(place)?;
+                *list = [values.as_slice(), list.as_slice()].concat();
             }
-            Edit::Replace { place, after, from, to } => self.replace(place, after, from, to),
-            Edit::Insert { place, lines } => self.splice(address(place)?, |text| {
-                let start = start_of(text, place);
-                Some((start..start, lines.join("\n") + "\n"))
-            }),
-            Edit::Remove { place } => self.splice(address(place)?, |text| {
-                let start = start_of(text, place);
-                Some((
-                    start..start + text[start..].split_inclusive('\n').next()?.len(),
-                    String::new(),
-                ))
-            }),
+            Edit::Replace { place, after, from, to } => self.replace(place, after, from, to)?,
+            Edit::Insert { place, lines } => {
+                let address = FieldAddress::from_place(place)?;
+                let start = line_offset(&self.text_at(&address)?, place);
+                self.add_splice(address, (start..start, lines.join("\n") + "\n"));
+            }
+            Edit::Remove { place } => {
+                let address = FieldAddress::from_place(place)?;
+                let text = self.text_at(&address)?;
+                let start = line_offset(&text, place);
+                let line = text[start..].split_inclusive('\n').next()?;
+                self.add_splice(address, (start..start + line.len(), String::new()));
+            }
             Edit::Append { place, line } => {
-                self.splice(address(place)?, |text| Some(at_end(text, line)))
+                let address = FieldAddress::from_place(place)?;
+                let text = self.text_at(&address)?;
+                self.add_splice(address, at_end(&text, line));
             }
             Edit::Document { object, .. } => {
                 self.set.add(object.clone());
-                Some(())
             }
-            Edit::FirstOf(edits) => edits.iter().find_map(|edit| self.apply(edit)),
-            Edit::Merge { .. } => None,
+            Edit::FirstOf(edits) => return edits.iter().find_map(|edit| self.apply(edit)),
+            Edit::Merge { .. } => return None,
         }
+        Some(())
     }
 
-    fn set(&mut self, (index, at): Address, keys: &[String], value: &Value) -> Option<()> {
-        let object = self.set.objects.get_mut(index)?;
+    /// Applies the collected splices and returns the edited set.
+    fn finish(self) -> Option<ManifestSet> {
+        let Self { mut set, splices } = self;
+        for (address, field_splices) in splices {
+            let object = &mut set.objects[address.object_index];
+            let text = object.text_at(&address.pointer)?;
+            object.set_text(&address.pointer, spliced(&text, field_splices)?);
+        }
+        Some(set)
+    }
+
+    fn set_field(&mut self, place: &Place, keys: &[String], value: &Value) -> Option<()> {
+        let address = FieldAddress::from_place(place)?;
+        let object = self.set.objects.get_mut(address.object_index)?;
+
+        // A key of a Compose service is no field of its workload.
+        if object.is_of_compose() && address.pointer.is_empty() {
+            return Some(());
+        }
+
         let at = match keys {
-            // A key of a Compose service is no field of its workload, and its `command` is `args`.
-            _ if object.is_of_compose() && at.is_empty() => return Some(()),
-            [key] if object.is_of_compose() && key == "command" => pointer::join(&at, "args"),
-            _ => keys.iter().fold(at, |at, key| pointer::join(&at, key)),
+            // Compose's `command` is Kubernetes' `args`.
+            [key] if object.is_of_compose() && key == "command" => {
+                pointer::join(&address.pointer, "args")
+            }
+            _ => keys.iter().fold(address.pointer, |parent, key| pointer::join(&parent, key)),
         };
         pointer::set(&mut object.json, &at, value.clone());
         Some(())
     }
 
-    fn list(&mut self, place: &Place) -> Option<&mut Vec<Value>> {
-        let (index, at) = address(place)?;
-        self.set.objects.get_mut(index)?.json.pointer_mut(&at)?.as_array_mut()
+    fn list_at(&mut self, place: &Place) -> Option<&mut Vec<Value>> {
+        let address = FieldAddress::from_place(place)?;
+        let object = self.set.objects.get_mut(address.object_index)?;
+        object.json.pointer_mut(&address.pointer)?.as_array_mut()
     }
 
-    fn splice(&mut self, address: Address, find: impl Fn(&str) -> Option<Splice>) -> Option<()> {
-        let splice = find(&self.set.objects.get(address.0)?.text_at(&address.1)?)?;
+    fn text_at(&self, address: &FieldAddress) -> Option<String> {
+        self.set.objects.get(address.object_index)?.text_at(&address.pointer)
+    }
+
+    fn add_splice(&mut self, address: FieldAddress, splice: Splice) {
         self.splices.entry(address).or_default().push(splice);
-        Some(())
     }
 
     fn replace(&mut self, place: &Place, after: &str, from: &str, to: &str) -> Option<()> {
-        let (index, at) = address(place)?;
-        let behind = |text: &str, start: usize| {
-            let behind = start + text[start..].find(after)? + after.len();
-            text[behind..]
-                .find(from)
-                .map(|found| (behind + found..behind + found + from.len(), to.to_owned()))
-        };
-        // A script may collect its arguments above the line that passes them.
-        self.splice((index, at.clone()), |text| {
-            behind(text, start_of(text, place)).or_else(|| behind(text, 0))
-        })
-        .or_else(|| {
-            let (list, item) = at.rsplit_once('/')?;
-            let next = format!("{list}/{}", item.parse::<usize>().ok()? + 1);
-            let variables =
-                self.set.objects.get(index)?.items_at(&format!("{}/env", pointer::parent(list)?));
-            let others: Vec<String> =
-                [next].into_iter().chain(variables.map(|(at, _)| at + "/value")).collect();
-            others.into_iter().find_map(|at| {
-                self.splice((index, at), |text| {
-                    (text == from).then(|| (0..text.len(), to.to_owned()))
-                })
-            })
-        })
+        let address = FieldAddress::from_place(place)?;
+        if let Some(text) = self.text_at(&address) {
+            // A script may collect its arguments above the line that passes them.
+            let range = find_after(&text, line_offset(&text, place), after, from)
+                .or_else(|| find_after(&text, 0, after, from));
+            if let Some(range) = range {
+                self.add_splice(address, (range, to.to_owned()));
+                return Some(());
+            }
+        }
+
+        let holder = self
+            .possible_value_fields(&address)?
+            .into_iter()
+            .find(|field| self.text_at(field).as_deref() == Some(from))?;
+        self.add_splice(holder, (0..from.len(), to.to_owned()));
+        Some(())
+    }
+
+    /// Returns the other fields that may hold the value of a container's argument: the next
+    /// argument, then each environment variable.
+    fn possible_value_fields(&self, argument: &FieldAddress) -> Option<Vec<FieldAddress>> {
+        let object_index = argument.object_index;
+        let (list, position) = argument.pointer.rsplit_once('/')?;
+        let next_argument = format!("{list}/{}", position.parse::<usize>().ok()? + 1);
+        let mut fields = vec![FieldAddress { object_index, pointer: next_argument }];
+
+        let object = self.set.objects.get(object_index)?;
+        let container = pointer::parent(list)?;
+        for (variable, _) in object.items_at(&format!("{container}/env")) {
+            fields.push(FieldAddress { object_index, pointer: variable + "/value" });
+        }
+        Some(fields)
     }
 }

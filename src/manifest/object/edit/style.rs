@@ -1,136 +1,174 @@
-//! Writes values as YAML or JSON, like the rest of their file.
+//! Formats values as YAML or JSON, in the style of the file that they are added to.
 
 use super::syntax::Node;
 use crate::manifest::object::scalar;
 use serde_json::Value;
 
-/// How much further than its key a nested map, and the dash of a nested list, is indented.
+/// The indentation that is used if the file has no example to follow.
+const DEFAULT_INDENT: usize = 2;
+
+/// How a file is formatted.
 #[derive(Clone, Copy)]
 pub(super) struct Style {
-    map: usize,
-    list: usize,
+    /// How much further than its key a nested map is indented.
+    map_indent: usize,
+    /// How much further than its key the dashes of a nested list are indented.
+    list_indent: usize,
     is_json: bool,
 }
 
 impl Style {
+    /// Takes the style from the file's first nested block map and its first nested block list.
     pub(super) fn of(text: &str, documents: &[Node]) -> Self {
-        let map = first(documents, &|node, key| {
-            (!node.is_list).then(|| node.indent().saturating_sub(key))
+        let map_indent = first_relative_indent(documents, &|node| {
+            if node.is_list { None } else { Some(node.indent()) }
         });
-        let list = first(documents, &|node, key| {
-            Some(node.dash(text).filter(|_| node.is_list)?.saturating_sub(key))
+        let list_indent = first_relative_indent(documents, &|node| {
+            if node.is_list { node.dash(text) } else { None }
         });
-        Self { map: map.unwrap_or(2).max(1), list: list.unwrap_or(2), is_json: is_json(text) }
+
+        Self {
+            map_indent: map_indent.unwrap_or(DEFAULT_INDENT).max(1),
+            list_indent: list_indent.unwrap_or(DEFAULT_INDENT),
+            is_json: is_json(text),
+        }
     }
 
-    /// The value on one line.
+    /// Formats a value on one line.
     pub(super) fn inline(self, value: &Value) -> String {
-        if self.is_json { value.to_string() } else { flow(value) }
+        if self.is_json { value.to_string() } else { flow_yaml(value) }
     }
 
+    /// Formats `key: value` on one line.
     pub(super) fn inline_field(self, key: &str, value: &Value) -> String {
-        format!(
-            "{}: {}",
-            if self.is_json { Value::from(key).to_string() } else { key.to_owned() },
-            self.inline(value)
-        )
+        let key = if self.is_json { Value::from(key).to_string() } else { key.to_owned() };
+        format!("{key}: {}", self.inline(value))
     }
 
-    /// The fields of a map, each on a new line.
+    /// Formats the fields of a map. Each field begins with a line break.
     pub(super) fn fields(self, map: &Value, indent: usize) -> String {
-        let field = |(key, value): (&String, &Value)| {
-            format!("\n{:indent$}{key}:{}", "", self.after_key(value, indent))
-        };
-        map.as_object().into_iter().flatten().map(field).collect()
+        let Some(fields) = map.as_object() else { return String::new() };
+        fields
+            .iter()
+            .map(|(key, value)| format!("\n{:indent$}{key}:{}", "", self.after_key(value, indent)))
+            .collect()
     }
 
-    /// What follows the colon of a key with this indentation.
+    /// Formats a value as it follows the colon of a key. `indent` is the key's indentation.
     pub(super) fn after_key(self, value: &Value, indent: usize) -> String {
-        let dash = indent + self.list;
+        let dash = indent + self.list_indent;
+        let nested = indent + self.map_indent;
         match value {
             Value::Null => String::new(),
-            Value::Object(fields) if !fields.is_empty() => self.fields(value, indent + self.map),
+            Value::Object(fields) if !fields.is_empty() => self.fields(value, nested),
             Value::Array(items) if !items.is_empty() => items
                 .iter()
                 .map(|item| format!("\n{:dash$}- {}", "", self.entry(item, dash + 2)))
                 .collect(),
-            _ => format!(" {}", self.entry(value, indent + self.map)),
+            _ => format!(" {}", self.entry(value, nested)),
         }
     }
 
-    /// What follows the dash of a list entry whose text has this indentation.
+    /// Formats a value as it follows the dash of a list entry. `indent` is the indentation of the
+    /// entry's content.
     pub(super) fn entry(self, value: &Value, indent: usize) -> String {
         match value {
             Value::Object(fields) if !fields.is_empty() => {
                 self.fields(value, indent).trim_start().to_owned()
             }
-            Value::String(text) if is_script(text) => {
-                let line = |line: &str| {
-                    if line.is_empty() { "\n".into() } else { format!("\n{:indent$}{line}", "") }
-                };
-                format!(
-                    "|{}{}",
-                    if text.ends_with('\n') { "" } else { "-" },
-                    text.lines().map(line).collect::<String>()
-                )
-            }
-            _ => flow(value),
+            Value::String(text) if fits_block_scalar(text) => block_scalar(text, indent),
+            _ => flow_yaml(value),
         }
     }
 }
 
+/// Whether the text is a JSON object with at least one field.
 pub(super) fn is_json(text: &str) -> bool {
     serde_json::from_str::<serde_json::Map<_, _>>(text).is_ok_and(|map| !map.is_empty())
 }
 
-/// The first answer for a block map or list below a key, given that key's indentation.
-fn first(nodes: &[Node], answer: &dyn Fn(&Node, usize) -> Option<usize>) -> Option<usize> {
-    let own = |node: &Node| {
-        answer(node, node.key.filter(|_| !node.is_flow && !node.children.is_empty())?.1)
-    };
-    nodes.iter().find_map(|node| own(node).or_else(|| first(&node.children, answer)))
+/// Finds the first block map or list below a key for which `indent_of` returns an indentation.
+/// Returns how much further than its key it is indented.
+fn first_relative_indent(
+    nodes: &[Node],
+    indent_of: &dyn Fn(&Node) -> Option<usize>,
+) -> Option<usize> {
+    for node in nodes {
+        let is_block_collection = !node.is_flow && !node.children.is_empty();
+        if is_block_collection
+            && let Some(key) = node.key
+            && let Some(indent) = indent_of(node)
+        {
+            return Some(indent.saturating_sub(key.indent));
+        }
+
+        if let Some(indent) = first_relative_indent(&node.children, indent_of) {
+            return Some(indent);
+        }
+    }
+    None
 }
 
-/// Whether a literal block scalar holds the text unchanged.
-fn is_script(text: &str) -> bool {
-    let is_plain =
-        |line: &str| line.is_empty() || !line.trim().is_empty() && !line.contains(char::is_control);
-    text.contains('\n')
-        && !text.starts_with([' ', '\n'])
-        && !text.ends_with("\n\n")
-        && text.split('\n').all(is_plain)
-}
-
+/// Whether the value contains a multi-line string that is written as a block scalar.
 pub(super) fn has_script(value: &Value) -> bool {
     match value {
-        Value::String(text) => is_script(text),
+        Value::String(text) => fits_block_scalar(text),
         Value::Array(items) => items.iter().any(has_script),
         Value::Object(fields) => fields.values().any(has_script),
         _ => false,
     }
 }
 
-fn flow(value: &Value) -> String {
-    let joined = |parts: Vec<String>| parts.join(", ");
-    match value {
-        Value::String(text) => {
-            let word = text.replacen(":/", "/", 1);
-            let is_plain = text.len() > 1
-                && !text.starts_with(':')
-                && word
-                    .chars()
-                    .all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter));
-            if is_plain && scalar::resolve(text).as_ref() == Some(value) {
-                text.clone()
-            } else {
-                value.to_string()
-            }
+/// Whether the text has a line break, and a literal block scalar (`|`) holds it unchanged.
+fn fits_block_scalar(text: &str) -> bool {
+    let has_outer_blanks = text.starts_with([' ', '\n']) || text.ends_with("\n\n");
+    text.contains('\n') && !has_outer_blanks && text.split('\n').all(is_safe_block_line)
+}
+
+fn is_safe_block_line(line: &str) -> bool {
+    let is_only_white_space = !line.is_empty() && line.trim().is_empty();
+    !is_only_white_space && !line.contains(char::is_control)
+}
+
+fn block_scalar(text: &str, indent: usize) -> String {
+    let mut lines = String::new();
+    for line in text.lines() {
+        if line.is_empty() {
+            lines.push('\n');
+        } else {
+            lines += &format!("\n{:indent$}{line}", "");
         }
-        Value::Array(items) => format!("[{}]", joined(items.iter().map(flow).collect())),
-        Value::Object(fields) => format!(
-            "{{{}}}",
-            joined(fields.iter().map(|(key, value)| format!("{key}: {}", flow(value))).collect())
-        ),
+    }
+
+    // `|-` drops the final line break.
+    let chomping = if text.ends_with('\n') { "" } else { "-" };
+    format!("|{chomping}{lines}")
+}
+
+/// Formats a value in YAML's flow style, such as `{name: redis, args: [--port, "6379"]}`.
+fn flow_yaml(value: &Value) -> String {
+    match value {
+        Value::String(text) if needs_no_quotes(text) => text.clone(),
+        Value::Array(items) => {
+            let items: Vec<String> = items.iter().map(flow_yaml).collect();
+            format!("[{}]", items.join(", "))
+        }
+        Value::Object(fields) => {
+            let fields: Vec<String> =
+                fields.iter().map(|(key, value)| format!("{key}: {}", flow_yaml(value))).collect();
+            format!("{{{}}}", fields.join(", "))
+        }
         _ => value.to_string(),
     }
+}
+
+/// Whether the text is a simple word that YAML reads back as the same string.
+fn needs_no_quotes(text: &str) -> bool {
+    // One colon is allowed if a slash follows it, as in a URL.
+    let has_safe_characters = text
+        .replacen(":/", "/", 1)
+        .chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter));
+    let is_simple_word = text.len() > 1 && !text.starts_with(':') && has_safe_characters;
+    is_simple_word && scalar::resolve(text) == Some(Value::from(text))
 }

@@ -1,4 +1,4 @@
-//! Finds the values of a YAML file or a Helm template in its text.
+//! Parses a YAML file or a Helm template into a tree that knows where each value is in the text.
 
 use crate::manifest::{
     Place,
@@ -7,199 +7,282 @@ use crate::manifest::{
 use granit_parser::{Event, Parser, ScalarStyle, Span, StructureStyle};
 use std::{collections::BTreeMap, ops::Range};
 
-/// A value with its position in the text.
+/// The anchor ID that the parser gives to a value without an anchor.
+const NO_ANCHOR: usize = 0;
+
+/// A YAML value with its position in the text.
 #[derive(Default)]
 pub(super) struct Node {
     pub(super) range: Range<usize>,
     mark: Mark,
-    /// As the value of a block map: the position behind the colon of its key, and the key's
-    /// indentation.
-    pub(super) key: Option<(usize, usize)>,
+    /// The position of its key. `None` unless the node is a value in a block map.
+    pub(super) key: Option<KeyPosition>,
+    /// Whether it is written in brackets or braces.
     pub(super) is_flow: bool,
     pub(super) is_list: bool,
     pub(super) is_quoted: bool,
-    /// The entries of a list; the keys and values of a map in turn.
+    /// The entries of a list, or the keys and values of a map in alternation.
     pub(super) children: Vec<Node>,
 }
 
-/// Empty for a file that is no YAML.
+/// The position of a key in a block map.
+#[derive(Clone, Copy)]
+pub(super) struct KeyPosition {
+    /// The offset just after the key's colon.
+    pub(super) after_colon: usize,
+    pub(super) indent: usize,
+}
+
+/// The parsed documents of a file. It is empty for a file that is not YAML.
 #[derive(Default)]
 pub(super) struct Syntax {
     pub(super) documents: Vec<Node>,
-    /// The values that an alias refers to.
-    shared: Vec<Range<usize>>,
+    /// The ranges of the values that an alias refers to.
+    aliased: Vec<Range<usize>>,
 }
 
 impl Syntax {
+    /// Parses the text with its template actions masked, or else as it is.
     pub(super) fn of(text: &str) -> Self {
-        let parse =
-            |text: &str| Self::parse(text).or_else(|| Self::parse(&Blanked::of(text)?.text));
-        parse(&without_actions(text)).or_else(|| parse(text)).unwrap_or_default()
+        Self::parse_leniently(&mask_template_actions(text))
+            .or_else(|| Self::parse_leniently(text))
+            .unwrap_or_default()
     }
 
-    fn parse(text: &str) -> Option<Self> {
+    /// Also accepts quoted values that are indented too little, as kubectl does.
+    fn parse_leniently(text: &str) -> Option<Self> {
+        Self::parse_strictly(text).or_else(|| Self::parse_strictly(&Blanked::of(text)?.text))
+    }
+
+    fn parse_strictly(text: &str) -> Option<Self> {
         let mut options = granit_parser::Options::default();
         options.set_emit_comments(false);
-        let (mut open, mut parents) = (vec![Vec::new()], Vec::<(Node, usize)>::new());
-        let (mut anchors, mut shared) = (BTreeMap::new(), Vec::new());
+
+        let mut builder = SyntaxBuilder::default();
         for next in Parser::new_from_str_with_options(text, options) {
-            let (event, span): (Event<'_>, Span) = next.ok()?;
-            let range = span.start.byte_offset()?..span.end.byte_offset()?;
-            let mut node = Node { range, mark: Mark::of(&span.start), ..Node::default() };
-            let anchor = match event {
-                Event::SequenceStart(style, anchor, ..)
-                | Event::MappingStart(style, anchor, ..) => {
-                    let (is_flow, is_list) =
-                        (style == StructureStyle::Flow, matches!(event, Event::SequenceStart(..)));
-                    parents.push((Node { is_flow, is_list, ..node }, anchor));
-                    open.push(Vec::new());
-                    continue;
-                }
-                Event::SequenceEnd | Event::MappingEnd => {
-                    let ((parent, anchor), mut children): (_, Vec<Node>) =
-                        (parents.pop()?, open.pop()?);
-                    for pair in
-                        children.chunks_exact_mut(2).filter(|_| !parent.is_flow && !parent.is_list)
-                    {
-                        let colon = pair[0].range.end + text[pair[0].range.end..].find(':')? + 1;
-                        pair[1].key = Some((colon, pair[0].column()));
-                        if !pair[1].is_quoted
-                            && text[colon..pair[1].range.end.max(colon)].trim().is_empty()
-                        {
-                            pair[1].range = colon..colon;
-                        }
-                    }
-                    let end = if parent.is_flow {
-                        node.range.start + 1
-                    } else {
-                        children.last()?.range.end
-                    };
-                    node = Node { range: parent.range.start..end, children, ..parent };
-                    anchor
-                }
-                Event::Scalar(_, style, anchor, ..) => {
-                    node.is_quoted =
-                        matches!(style, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted);
-                    anchor
-                }
-                Event::Alias(anchor) => {
-                    shared.extend(anchors.get(&anchor).cloned());
-                    0
-                }
-                _ => continue,
-            };
-            anchors.extend((anchor > 0).then(|| (anchor, node.range.clone())));
-            open.last_mut()?.push(node);
+            let (event, span) = next.ok()?;
+            builder.handle_event(text, &event, &span)?;
         }
-        Some(Self { documents: open.pop()?, shared })
+        Some(builder.syntax)
     }
 
+    /// Whether the range lies inside a value that an alias refers to.
     pub(super) fn is_shared(&self, range: &Range<usize>) -> bool {
-        self.shared.iter().any(|shared| shared.start <= range.start && range.end <= shared.end)
+        self.aliased.iter().any(|value| value.start <= range.start && range.end <= value.end)
     }
 
-    /// The map that has a key at this place.
+    /// Returns the map that has a key at this place.
     pub(super) fn map_with_key(&self, place: &Place) -> Option<&Node> {
-        let mut open: Vec<&Node> = self.documents.iter().collect();
-        let mut nodes =
-            std::iter::from_fn(|| open.pop().inspect(|node| open.extend(&node.children)));
-        nodes.find(|node| {
-            !node.is_list
-                && node.children.iter().step_by(2).any(|key| key.is_at((place.line, place.column)))
-        })
+        let target = Mark { line: place.line, column: place.column };
+        let mut pending: Vec<&Node> = self.documents.iter().collect();
+        while let Some(node) = pending.pop() {
+            let mut keys = node.children.iter().step_by(2);
+            if !node.is_list && keys.any(|key| key.starts_at(target)) {
+                return Some(node);
+            }
+            pending.extend(&node.children);
+        }
+        None
     }
 
-    /// The list entry or document at a place, or the value of the key there.
+    /// With `is_entry`, returns the list entry or document that starts at a place. Otherwise
+    /// returns the value of the key at that place.
     pub(super) fn find(&self, text: &str, place: &Place, is_entry: bool) -> Option<&Node> {
         let line = &text[line_start(text, place.line)?..];
-        // A place in a template is the start of its line.
+
+        // A place in a template is the start of its line, so it may be on the dash of an entry.
         let is_at_dash =
             line.trim_start().starts_with("- ") && indentation(line) as u64 + 1 == place.column;
-        find(&self.documents, (place.line, place.column + if is_at_dash { 2 } else { 0 }), is_entry)
+        let column = if is_at_dash { place.column + 2 } else { place.column };
+
+        find_in_entries(&self.documents, Mark { line: place.line, column }, is_entry)
     }
 }
 
-fn find(entries: &[Node], at: (u64, u64), is_entry: bool) -> Option<&Node> {
-    entries.iter().find_map(|entry| {
-        if is_entry && entry.is_at(at) { Some(entry) } else { entry.find_below(at, is_entry) }
-    })
+/// Builds a [`Syntax`] from the parser's events.
+#[derive(Default)]
+struct SyntaxBuilder {
+    syntax: Syntax,
+    /// The maps and lists that have begun and not yet ended, outermost first.
+    unfinished: Vec<UnfinishedNode>,
+    /// The range of each anchored value, by anchor ID.
+    anchors: BTreeMap<usize, Range<usize>>,
+}
+
+struct UnfinishedNode {
+    node: Node,
+    anchor: usize,
+}
+
+impl SyntaxBuilder {
+    /// Returns `None` if the event cannot be located in the text.
+    fn handle_event(&mut self, text: &str, event: &Event<'_>, span: &Span) -> Option<()> {
+        let range = span.start.byte_offset()?..span.end.byte_offset()?;
+        let mut node = Node { range, mark: Mark::of(&span.start), ..Node::default() };
+
+        match event {
+            Event::SequenceStart(style, anchor, ..) | Event::MappingStart(style, anchor, ..) => {
+                node.is_flow = *style == StructureStyle::Flow;
+                node.is_list = matches!(event, Event::SequenceStart(..));
+                self.unfinished.push(UnfinishedNode { node, anchor: *anchor });
+            }
+            Event::SequenceEnd | Event::MappingEnd => {
+                let mut collection = self.unfinished.pop()?;
+                collection.node.finish_collection(text, node.range.start)?;
+                self.add(collection.node, collection.anchor);
+            }
+            Event::Scalar(_, style, anchor, ..) => {
+                node.is_quoted =
+                    matches!(style, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted);
+                self.add(node, *anchor);
+            }
+            Event::Alias(anchor) => {
+                if let Some(anchored) = self.anchors.get(anchor) {
+                    self.syntax.aliased.push(anchored.clone());
+                }
+                self.add(node, NO_ANCHOR);
+            }
+            _ => {}
+        }
+        Some(())
+    }
+
+    /// Adds a complete node to its parent, or to the documents if it has none.
+    fn add(&mut self, node: Node, anchor: usize) {
+        if anchor != NO_ANCHOR {
+            self.anchors.insert(anchor, node.range.clone());
+        }
+        match self.unfinished.last_mut() {
+            Some(parent) => parent.node.children.push(node),
+            None => self.syntax.documents.push(node),
+        }
+    }
+}
+
+/// Searches the entries of a list, or the documents of a file. See [`Syntax::find`].
+fn find_in_entries(entries: &[Node], target: Mark, is_entry: bool) -> Option<&Node> {
+    for entry in entries {
+        if is_entry && entry.starts_at(target) {
+            return Some(entry);
+        }
+        if let Some(node) = entry.find_below(target, is_entry) {
+            return Some(node);
+        }
+    }
+    None
 }
 
 impl Node {
-    fn is_at(&self, at: (u64, u64)) -> bool {
-        (self.mark.line, self.mark.column) == at
-    }
-
-    fn find_below(&self, at: (u64, u64), is_entry: bool) -> Option<&Self> {
-        if self.is_list {
-            return find(&self.children, at, is_entry);
-        }
-        let mut pairs = self.children.chunks_exact(2);
-        pairs.find_map(|pair| {
-            if !is_entry && pair[0].is_at(at) {
-                Some(&pair[1])
-            } else {
-                pair[1].find_below(at, is_entry)
+    /// Completes a map or list once it has all its children. `end_event` is the offset of the
+    /// parser's end event, which in flow style is the closing bracket.
+    fn finish_collection(&mut self, text: &str, end_event: usize) -> Option<()> {
+        if !self.is_flow && !self.is_list {
+            for pair in self.children.chunks_exact_mut(2) {
+                let [key, value] = pair else { continue };
+                value.link_to_key(text, key)?;
             }
-        })
+        }
+
+        self.range.end = if self.is_flow { end_event + 1 } else { self.children.last()?.range.end };
+        Some(())
     }
 
-    /// The value of a key of this map.
-    pub(super) fn value_of(&self, text: &str, key: &str) -> Option<&Self> {
-        self.children
-            .chunks_exact(2)
-            .find(|pair| text[pair[0].range.clone()].trim_matches(['"', '\'']) == key)
-            .map(|pair| &pair[1])
+    /// Records where this value's key is. A value that is left out gets an empty range after the
+    /// key's colon.
+    fn link_to_key(&mut self, text: &str, key: &Self) -> Option<()> {
+        let after_colon = key.range.end + text[key.range.end..].find(':')? + 1;
+        self.key = Some(KeyPosition { after_colon, indent: key.column() });
+
+        let end = self.range.end.max(after_colon);
+        if !self.is_quoted && text[after_colon..end].trim().is_empty() {
+            self.range = after_colon..after_colon;
+        }
+        Some(())
     }
 
+    fn starts_at(&self, mark: Mark) -> bool {
+        self.mark.line == mark.line && self.mark.column == mark.column
+    }
+
+    /// Searches everything inside this node. See [`Syntax::find`].
+    fn find_below(&self, target: Mark, is_entry: bool) -> Option<&Self> {
+        if self.is_list {
+            return find_in_entries(&self.children, target, is_entry);
+        }
+
+        for (key, value) in self.fields() {
+            if !is_entry && key.starts_at(target) {
+                return Some(value);
+            }
+            if let Some(node) = value.find_below(target, is_entry) {
+                return Some(node);
+            }
+        }
+        None
+    }
+
+    /// Returns the keys of this map, each with its value.
+    fn fields(&self) -> impl Iterator<Item = (&Self, &Self)> {
+        self.children.chunks_exact(2).map(|pair| (&pair[0], &pair[1]))
+    }
+
+    /// Returns the value of a key of this map.
+    pub(super) fn value_of(&self, text: &str, name: &str) -> Option<&Self> {
+        self.fields()
+            .find(|(key, _)| text[key.range.clone()].trim_matches(['"', '\'']) == name)
+            .map(|(_, value)| value)
+    }
+
+    /// Returns the column at which the node starts, counted from 0.
     fn column(&self) -> usize {
         usize::try_from(self.mark.column.saturating_sub(1)).unwrap_or(0)
     }
 
-    /// The indentation of a block map's keys.
+    /// Returns the indentation of a block map's keys.
     pub(super) fn indent(&self) -> usize {
         self.children.first().unwrap_or(self).column()
     }
 
-    /// The indentation of a block list's dashes.
+    /// Returns the indentation of a block list's dashes.
     pub(super) fn dash(&self, text: &str) -> Option<usize> {
-        let above = text[..self.children.first()?.range.start].rsplit('\n');
-        above.into_iter().find(|line| line.trim_start().starts_with('-')).map(indentation)
+        let before_first_entry = &text[..self.children.first()?.range.start];
+        let mut lines_upwards = before_first_entry.rsplit('\n');
+        lines_upwards.find(|line| line.trim_start().starts_with('-')).map(indentation)
     }
 }
 
+/// Returns the offset of a line, counted from 1, or `None` if the text has no such line.
 pub(super) fn line_start(text: &str, line: u64) -> Option<usize> {
-    let above = usize::try_from(line.checked_sub(1)?).ok()?;
-    Some(text.split_inclusive('\n').take(above).map(str::len).sum())
-        .filter(|start| *start < text.len())
+    let lines_above = usize::try_from(line.checked_sub(1)?).ok()?;
+    let start: usize = text.split_inclusive('\n').take(lines_above).map(str::len).sum();
+    (start < text.len()).then_some(start)
 }
 
+/// Returns the number of leading spaces and tabs.
 pub(super) fn indentation(line: &str) -> usize {
     line.len() - line.trim_start_matches([' ', '\t']).len()
 }
 
-/// A template as YAML of the same length: an action becomes spaces if it has its lines to itself,
-/// and letters otherwise.
-fn without_actions(text: &str) -> String {
-    let (mut plain, mut rest) = (String::with_capacity(text.len()), text);
-    while let Some((start, length)) =
-        rest.find("{{").and_then(|start| Some((start, rest[start..].find("}}")? + 2)))
+/// Turns a Helm template into YAML of the same length. An action (`{{ … }}`) becomes spaces if it
+/// has its lines to itself, and letters otherwise.
+fn mask_template_actions(text: &str) -> String {
+    let mut masked = String::with_capacity(text.len());
+    let mut rest = text;
+    while let Some(start) = rest.find("{{")
+        && let Some(closing) = rest[start..].find("}}")
     {
-        plain.push_str(&rest[..start]);
-        let (action, behind) = rest[start..].split_at(length);
-        let is_alone = plain.rsplit('\n').next().is_none_or(|line| line.trim().is_empty())
-            && behind
-                .lines()
-                .next()
-                .map(str::trim)
-                .is_none_or(|line| line.is_empty() || line.starts_with("{{"));
-        let filler = if is_alone { ' ' } else { 'x' };
-        plain.extend(
-            action
-                .bytes()
-                .map(|byte| if b"\r\n".contains(&byte) { char::from(byte) } else { filler }),
-        );
-        rest = behind;
+        masked.push_str(&rest[..start]);
+        let (action, after_action) = rest[start..].split_at(closing + "}}".len());
+
+        let line_before = masked.rsplit('\n').next().unwrap_or_default().trim();
+        let line_after = after_action.lines().next().unwrap_or_default().trim();
+        let ends_line = line_after.is_empty() || line_after.starts_with("{{");
+        let filler = if line_before.is_empty() && ends_line { ' ' } else { 'x' };
+
+        for byte in action.bytes() {
+            masked.push(if b"\r\n".contains(&byte) { char::from(byte) } else { filler });
+        }
+        rest = after_action;
     }
-    plain + rest
+    masked + rest
 }

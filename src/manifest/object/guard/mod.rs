@@ -1,4 +1,8 @@
 //! The guard against cycles and the size budget of every reader that follows a reference.
+//!
+//! A reference is anything that leads a reader to more input, such as a kustomization's resource, a
+//! variable, a YAML alias or Redis's `include`. Without limits, a small file could keep a reader
+//! busy forever or fill the memory.
 
 #[cfg(test)]
 mod tests;
@@ -17,14 +21,19 @@ use std::{
     },
 };
 
-/// What a reader uses up.
+const MIB: usize = 1 << 20;
+
+/// The longest allowed chain of references. Readers recurse along the chain.
+const MAX_CHAIN: usize = 32;
+
+/// A resource that reading uses up. Each has its own limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cost {
     /// References to something that was read before. First visits are free: the input bounds them.
     Repeats,
     /// Bytes that variables, scripts and Redis's `include` produce.
     Text,
-    /// Values of YAML.
+    /// YAML values.
     Values,
     /// Bytes of expanded YAML or of an unpacked chart.
     Content,
@@ -34,9 +43,9 @@ impl Cost {
     pub(in crate::manifest) const fn limit(self) -> usize {
         match self {
             Self::Repeats => 5_000,
-            Self::Text => 8 << 20,
+            Self::Text => 8 * MIB,
             Self::Values => 1_000_000,
-            Self::Content => 128 << 20,
+            Self::Content => 128 * MIB,
         }
     }
 
@@ -44,13 +53,10 @@ impl Cost {
         match self {
             Self::Repeats => format!("{} repeated references", self.limit()),
             Self::Values => format!("{} values", self.limit()),
-            Self::Text | Self::Content => format!("{} MiB of text", self.limit() >> 20),
+            Self::Text | Self::Content => format!("{} MiB of text", self.limit() / MIB),
         }
     }
 }
-
-/// The longest chain of references. Readers recurse along it.
-const MAX_CHAIN: usize = 32;
 
 /// Why a reference is not followed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -64,7 +70,7 @@ pub(crate) enum Refused {
 }
 
 impl Refused {
-    /// The error for the reference at this place.
+    /// Returns the error to show for the reference at this place.
     pub(in crate::manifest) fn at(self, place: Place) -> ManifestError {
         let remedy = if self == Self::Cycle {
             "remove the reference"
@@ -75,110 +81,130 @@ impl Refused {
     }
 }
 
-/// The chain of references that led a reader here. All guards that come from one share its budget,
-/// and after one limit is exceeded they refuse everything.
+/// The chain of references that led a reader to its current input.
+///
+/// A guard shares its budget with all guards that are derived from it. Once a limit is exceeded,
+/// they all refuse everything.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Guard {
+    /// The hash of each target that was followed. `None` is a level added by [`Self::nest`].
     chain: Vec<Option<u64>>,
-    budget: Arc<Budget>,
+    budget: Arc<SharedReadBudget>,
 }
 
 #[derive(Debug, Default)]
-struct Budget {
-    /// By [`Cost`].
+struct SharedReadBudget {
+    /// The amounts spent so far, indexed by [`Cost`].
     spent: [AtomicUsize; 4],
     hasher: RandomState,
+    /// The hashes of all targets visited so far.
     visited: Mutex<HashSet<u64>>,
+    /// The first limit that was exceeded.
     exceeded: OnceLock<Refused>,
 }
 
 impl Guard {
-    /// The guard for reading what a reference leads to. A path must be [`real`].
+    /// Returns the guard for reading the target of a reference. A path must come from [`real`].
     pub(in crate::manifest) fn follow(&self, target: impl Hash) -> Result<Self, Refused> {
-        let id = Some(self.budget.hasher.hash_one(&target));
-        if self.chain.contains(&id) {
+        let target_hash = Some(self.budget.hasher.hash_one(&target));
+        if self.chain.contains(&target_hash) {
             return Err(Refused::Cycle);
         }
-        self.spend(Cost::Repeats, usize::from(!self.is_first_visit(target)))?;
-        self.deeper(id)
+
+        let is_repeat = !self.is_first_visit(target);
+        self.spend(Cost::Repeats, usize::from(is_repeat))?;
+        self.descend(target_hash)
     }
 
-    /// The guard for a part of what is being read, such as an archive in an archive. That cannot be
-    /// a cycle.
+    /// Returns the guard for a part of the current input, such as an archive in an archive. A part
+    /// cannot form a cycle.
     pub(in crate::manifest) fn nest(&self) -> Result<Self, Refused> {
-        self.deeper(None)
+        self.descend(None)
     }
 
-    fn deeper(&self, id: Option<u64>) -> Result<Self, Refused> {
+    fn descend(&self, target_hash: Option<u64>) -> Result<Self, Refused> {
         if self.chain.len() == MAX_CHAIN {
             self.budget.exceeded.get_or_init(|| Refused::TooDeep);
         }
-        self.check().map(|()| Self {
-            chain: [&self.chain[..], &[id]].concat(),
-            budget: Arc::clone(&self.budget),
-        })
+        self.check()?;
+
+        let mut chain = self.chain.clone();
+        chain.push(target_hash);
+        Ok(Self { chain, budget: Arc::clone(&self.budget) })
     }
 
-    /// Notes a visit, for a reader that needs each target only once.
+    /// Records a visit and returns whether it is the first, for a reader that needs each target
+    /// only once.
     pub(crate) fn is_first_visit(&self, target: impl Hash) -> bool {
-        self.budget
-            .visited
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .insert(self.budget.hasher.hash_one(target))
+        let mut visited = self.budget.visited.lock().unwrap_or_else(PoisonError::into_inner);
+        visited.insert(self.budget.hasher.hash_one(target))
     }
 
+    /// Takes an amount from the budget. Fails if this or any other limit is exceeded.
     pub(in crate::manifest) fn spend(&self, cost: Cost, amount: usize) -> Result<(), Refused> {
-        if self.budget.spent[cost as usize]
-            .fetch_add(amount, Ordering::Relaxed)
-            .saturating_add(amount)
-            > cost.limit()
-        {
+        let spent_before = self.budget.spent[cost as usize].fetch_add(amount, Ordering::Relaxed);
+        if spent_before.saturating_add(amount) > cost.limit() {
             self.budget.exceeded.get_or_init(|| Refused::TooLarge(cost));
         }
         self.check()
     }
 
-    /// Spends the memory of texts that are each kept with a place, so that empty ones count too.
+    /// Spends the memory of strings that are each stored with a place, so empty ones count too.
     pub(in crate::manifest) fn spend_texts<'t>(
         &self,
         texts: impl Iterator<Item = &'t str>,
     ) -> Result<(), Refused> {
-        self.spend(Cost::Text, texts.map(|text| text.len() + size_of::<(String, Place)>()).sum())
+        let overhead = size_of::<(String, Place)>();
+        self.spend(Cost::Text, texts.map(|text| text.len() + overhead).sum())
     }
 
     /// Fails if a limit was exceeded.
     pub(in crate::manifest) fn check(&self) -> Result<(), Refused> {
-        self.budget.exceeded.get().copied().map_or(Ok(()), Err)
+        match self.budget.exceeded.get() {
+            Some(&refused) => Err(refused),
+            None => Ok(()),
+        }
     }
 
+    /// Whether no reference has been followed to get here.
     pub(in crate::manifest) fn is_at_top(&self) -> bool {
         self.chain.is_empty()
     }
 }
 
-/// The one name of a file or folder, whichever links lead to it. A path that does not exist stays
-/// as it is.
+/// Returns the absolute path of a file or folder, with all links resolved. A path that does not
+/// exist is returned unchanged.
 pub(crate) fn real(path: &Path) -> PathBuf {
     Root::CURRENT.real(path)
 }
 
-/// Calls `read` once for `start` and for each path that it returns, depth first. Cycles are left
-/// out. Every route to a path counts against the budget, because kustomize and Helm take them all.
+/// Calls `read` once for `start` and for each path that `read` returns, depth first.
+///
+/// Cycles are skipped. Every route to a path counts against the budget, because kustomize and Helm
+/// take them all.
 pub(crate) fn traverse(
     start: &Path,
     root: &Root,
     mut read: impl FnMut(&Path) -> Result<Vec<PathBuf>, ManifestError>,
 ) -> Result<(), ManifestError> {
-    let (mut open, mut targets) = (vec![(start.to_owned(), Guard::default())], HashMap::new());
-    while let Some((path, above)) = open.pop() {
-        let guard = match above.follow(root.real(&path)) {
+    let mut pending = vec![(start.to_owned(), Guard::default())];
+    let mut targets_by_path: HashMap<PathBuf, Vec<PathBuf>> = HashMap::new();
+
+    while let Some((path, parent_guard)) = pending.pop() {
+        let guard = match parent_guard.follow(root.real(&path)) {
+            Ok(guard) => guard,
             Err(Refused::Cycle) => continue,
-            followed => followed.map_err(|refused| refused.at(Place::of_file(&path)))?,
+            Err(refused) => return Err(refused.at(Place::of_file(&path))),
         };
-        let next = targets.remove(&path).map_or_else(|| read(&path), Ok)?;
-        open.extend(next.iter().rev().map(|target| (target.clone(), guard.clone())));
-        targets.insert(path, next);
+
+        let targets = match targets_by_path.remove(&path) {
+            Some(targets) => targets,
+            None => read(&path)?,
+        };
+        for target in targets.iter().rev() {
+            pending.push((target.clone(), guard.clone()));
+        }
+        targets_by_path.insert(path, targets);
     }
     Ok(())
 }

@@ -1,4 +1,6 @@
-//! The rules of Calico's policies.
+//! Evaluates Calico's `NetworkPolicy` and `GlobalNetworkPolicy`.
+//!
+//! In all functions, `namespace` is the policy's own, and `None` for a cluster-wide policy.
 
 use super::{
     calico_selector::evaluate,
@@ -8,30 +10,47 @@ use super::{
 use crate::manifest::object::json::{list, map, text};
 use serde_json::Value;
 
+/// The prefixes of the labels that Calico itself adds to pods.
+const CALICO_LABEL_PREFIXES: [&str; 3] = ["projectcalico.org/", "pcns.", "pcsa."];
+
+/// The fields of a rule's `source` or `destination` that are evaluated here.
+const SUPPORTED_ENDPOINT_FIELDS: [&str; 3] = ["selector", "namespaceSelector", "ports"];
+
+/// Whether the policy applies to the pod's traffic in this direction.
 pub(super) fn applies(spec: &Value, pod: &Pod<'_>, direction: Direction) -> Match {
-    let has_rules = |direction: Direction| !list(&spec[direction.field()], "").is_empty();
-    let has_direction = match list(spec, "/types") {
-        [] => {
-            has_rules(direction) || direction == Direction::Ingress && !has_rules(Direction::Egress)
-        }
-        types => {
-            types.iter().any(|written| text(written, "").eq_ignore_ascii_case(direction.field()))
-        }
-    };
     let is_for_hosts = spec["preDNAT"] == true || spec["doNotTrack"] == true;
-    let account = evaluate(text(spec, "/serviceAccountSelector"), &|_| Label::Unknown);
-    Match::from(has_direction && !is_for_hosts).min(selects(spec, pod)).min(account)
+    let selects_account = evaluate(text(spec, "/serviceAccountSelector"), &|_| Label::Unknown);
+
+    Match::from(has_direction(spec, direction) && !is_for_hosts)
+        .min(selects(spec, pod))
+        .min(selects_account)
 }
 
-/// `namespace` is `None` for a policy of the whole cluster.
+/// Whether `types` lists the direction. Without `types`, the rules decide, and a policy without
+/// rules is for ingress.
+fn has_direction(spec: &Value, direction: Direction) -> bool {
+    let types = list(spec, "/types");
+    if !types.is_empty() {
+        return types.iter().any(|name| text(name, "").eq_ignore_ascii_case(direction.field()));
+    }
+
+    let has_rules = |direction: Direction| !rules(spec, direction).is_empty();
+    match direction {
+        Direction::Ingress => has_rules(Direction::Ingress) || !has_rules(Direction::Egress),
+        Direction::Egress => has_rules(Direction::Egress),
+    }
+}
+
+fn rules(spec: &Value, direction: Direction) -> &[Value] {
+    list(&spec[direction.field()], "")
+}
+
+/// Returns what the policy does with the traffic. The first rule that certainly covers the traffic
+/// ends the evaluation.
 pub(super) fn effect(spec: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> Effect {
     let mut effect = Effect { isolates: Match::Yes, ..Effect::default() };
-    for rule in list(&spec[traffic.direction.field()], "") {
-        let covers = Match::all(
-            map(rule, "")
-                .iter()
-                .map(|(field, value)| field_covers(field, value, namespace, traffic)),
-        );
+    for rule in rules(spec, traffic.direction) {
+        let covers = rule_covers(rule, namespace, traffic);
         match text(rule, "/action") {
             "Log" => continue,
             "Allow" => effect.allows = effect.allows.max(covers),
@@ -42,8 +61,16 @@ pub(super) fn effect(spec: &Value, namespace: Option<&str>, traffic: &Traffic<'_
             return effect;
         }
     }
-    // The end of another tier drops or passes, whatever the standard policies allow.
-    if matches!(text(spec, "/tier"), "" | "default") { effect } else { effect.or(Effect::UNKNOWN) }
+
+    // At the end of any other tier, Calico drops or passes the traffic, whatever the standard
+    // NetworkPolicies allow.
+    let is_default_tier = matches!(text(spec, "/tier"), "" | "default");
+    if is_default_tier { effect } else { effect.or(Effect::UNKNOWN) }
+}
+
+fn rule_covers(rule: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> Match {
+    let fields = map(rule, "").iter();
+    Match::all(fields.map(|(field, value)| field_covers(field, value, namespace, traffic)))
 }
 
 fn field_covers(
@@ -52,66 +79,78 @@ fn field_covers(
     namespace: Option<&str>,
     traffic: &Traffic<'_>,
 ) -> Match {
-    let is_own = (field == "destination") == (traffic.direction == Direction::Ingress);
+    let (source, destination) = match traffic.direction {
+        Direction::Ingress => (traffic.peer, Some(traffic.own)),
+        Direction::Egress => (Some(traffic.own), traffic.peer),
+    };
+    let ports = list(value, "/ports");
+
     match field {
         "action" | "metadata" => Match::Yes,
         "protocol" => traffic.has_protocol(value),
-        "source" | "destination" => {
-            let pod = if is_own { Some(traffic.own) } else { traffic.peer };
-            let ports = list(value, "/ports")
-                .iter()
-                .map(|port| if field == "source" { Match::Maybe } else { is_port(port, traffic) });
-            ports.max().unwrap_or(Match::Yes).min(is_end(value, namespace, pod))
+        "source" => {
+            // The source port of a connection is not known.
+            let has_port = if ports.is_empty() { Match::Yes } else { Match::Maybe };
+            has_port.min(endpoint_matches(value, namespace, source))
+        }
+        "destination" => {
+            let best_port = ports.iter().map(|port| port_matches(port, traffic)).max();
+            best_port.unwrap_or(Match::Yes).min(endpoint_matches(value, namespace, destination))
         }
         _ => Match::Maybe,
     }
 }
 
-/// A `selector` without a `namespaceSelector` means the namespace of its policy.
-fn is_end(end: &Value, namespace: Option<&str>, pod: Option<&Pod<'_>>) -> Match {
-    let is_local = !text(end, "/selector").is_empty() && text(end, "/namespaceSelector").is_empty();
+/// Whether a rule's `source` or `destination` matches a pod. `pod` is `None` for the name server.
+fn endpoint_matches(endpoint: &Value, namespace: Option<&str>, pod: Option<&Pod<'_>>) -> Match {
+    // A `selector` without a `namespaceSelector` means the policy's own namespace.
+    let is_namespace_local =
+        !text(endpoint, "/selector").is_empty() && text(endpoint, "/namespaceSelector").is_empty();
     let Some(pod) = pod else {
-        return Match::from(!is_local || may_hold_name_server(namespace)).min(Match::Maybe);
+        let may_match = !is_namespace_local || may_hold_name_server(namespace);
+        return if may_match { Match::Maybe } else { Match::No };
     };
-    if is_local && namespace.is_some_and(|namespace| namespace != pod.namespace) {
+    if is_namespace_local && namespace.is_some_and(|namespace| namespace != pod.namespace) {
         return Match::No;
     }
-    let is_understood = map(end, "")
-        .keys()
-        .all(|field| ["selector", "namespaceSelector", "ports"].contains(&field.as_str()));
-    selects(end, pod).min(if is_understood && pod.spec["hostNetwork"] != true {
-        Match::Yes
-    } else {
-        Match::Maybe
-    })
+
+    let is_supported =
+        map(endpoint, "").keys().all(|field| SUPPORTED_ENDPOINT_FIELDS.contains(&field.as_str()));
+    let is_certain = is_supported && pod.spec["hostNetwork"] != true;
+    let selects_pod = selects(endpoint, pod);
+    if is_certain { selects_pod } else { selects_pod.min(Match::Maybe) }
 }
 
-fn is_port(port: &Value, traffic: &Traffic<'_>) -> Match {
+/// Whether the traffic goes to a port, or to a range that is written as `FIRST:LAST`.
+fn port_matches(port: &Value, traffic: &Traffic<'_>) -> Match {
     match text(port, "").split_once(':') {
         Some((first, last)) => traffic.has_port_between(&Value::from(first), &Value::from(last)),
         None => traffic.has_port_between(port, port),
     }
 }
 
+/// Whether both the `selector` and the `namespaceSelector` among the fields select the pod.
 fn selects(fields: &Value, pod: &Pod<'_>) -> Match {
-    let of_namespace = |key: &str| {
-        pod.namespace_label(if key == "projectcalico.org/name" { NAMESPACE_NAME } else { key })
-    };
-    evaluate(text(fields, "/selector"), &|key| label(pod, key))
-        .min(evaluate(text(fields, "/namespaceSelector"), &of_namespace))
+    let by_pod = evaluate(text(fields, "/selector"), &|key| pod_label(pod, key));
+    let by_namespace =
+        evaluate(text(fields, "/namespaceSelector"), &|key| namespace_label(pod, key));
+    by_pod.min(by_namespace)
 }
 
-/// Calico adds labels of its own.
-fn label<'a>(pod: &Pod<'a>, key: &str) -> Label<'a> {
+/// Looks up a label of the pod, including the labels that Calico adds.
+fn pod_label<'a>(pod: &Pod<'a>, key: &str) -> Label<'a> {
     match key {
         "projectcalico.org/namespace" => pod.namespace_label(NAMESPACE_NAME),
         "projectcalico.org/orchestrator" => Label::Is("k8s"),
-        _ if ["projectcalico.org/", "pcns.", "pcsa."]
-            .iter()
-            .any(|prefix| key.starts_with(prefix)) =>
-        {
-            Label::Unknown
-        }
+        _ if CALICO_LABEL_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) => Label::Unknown,
         _ => pod.label(key),
+    }
+}
+
+/// Looks up a label of the pod's namespace, including Calico's label for its name.
+fn namespace_label<'a>(pod: &Pod<'a>, key: &str) -> Label<'a> {
+    match key {
+        "projectcalico.org/name" => pod.namespace_label(NAMESPACE_NAME),
+        _ => pod.namespace_label(key),
     }
 }

@@ -1,97 +1,122 @@
-//! Evaluates a selector of Calico, such as `app == 'redis' && !has(canary)`.
+//! Evaluates a Calico selector, such as `app == 'redis' && !has(canary)`.
 
 use super::labels::{Label, Match};
 
-/// Levels of parentheses and negations.
-const DEEPEST: usize = 32;
+/// The deepest allowed nesting of parentheses and negations.
+const MAX_NESTING: usize = 32;
 
-/// An empty selector selects all. One that cannot be read may select any.
-pub(super) fn evaluate<'a>(selector: &str, label: &dyn Fn(&str) -> Label<'a>) -> Match {
+const OPERATORS: [&str; 7] = ["==", "!=", "in", "not in", "contains", "starts with", "ends with"];
+
+/// Evaluates a selector against the labels that `look_up` returns.
+///
+/// An empty selector selects everything. One that cannot be parsed gives [`Match::Maybe`].
+pub(super) fn evaluate<'a>(selector: &str, look_up: &dyn Fn(&str) -> Label<'a>) -> Match {
     if selector.trim().is_empty() {
         return Match::Yes;
     }
-    let mut parser = Parser { rest: selector, label };
-    parser.disjunction(0).filter(|_| parser.rest.trim().is_empty()).unwrap_or(Match::Maybe)
+
+    let mut parser = CalicoSelectorParser { rest: selector, look_up };
+    match parser.disjunction(0) {
+        Some(result) if parser.rest.trim().is_empty() => result,
+        _ => Match::Maybe,
+    }
 }
 
-struct Parser<'p, 'a> {
+/// A recursive descent parser that evaluates as it reads. `None` stands for a syntax error.
+struct CalicoSelectorParser<'p, 'a> {
+    /// The part of the selector that has not been read yet.
     rest: &'p str,
-    label: &'p dyn Fn(&str) -> Label<'a>,
+    look_up: &'p dyn Fn(&str) -> Label<'a>,
 }
 
-impl<'p> Parser<'p, '_> {
+impl<'p> CalicoSelectorParser<'p, '_> {
+    /// Reads `A || B || …`.
     fn disjunction(&mut self, depth: usize) -> Option<Match> {
         let mut result = self.conjunction(depth)?;
-        while self.take("||").is_some() {
+        while self.consume("||") {
             result = result.max(self.conjunction(depth)?);
         }
         Some(result)
     }
 
+    /// Reads `A && B && …`.
     fn conjunction(&mut self, depth: usize) -> Option<Match> {
         let mut result = self.term(depth)?;
-        while self.take("&&").is_some() {
+        while self.consume("&&") {
             result = result.min(self.term(depth)?);
         }
         Some(result)
     }
 
+    /// Reads a negation, a comparison, a selector in parentheses, or a call such as `has(app)`.
     fn term(&mut self, depth: usize) -> Option<Match> {
-        if depth > DEEPEST {
+        if depth > MAX_NESTING {
             return None;
         }
-        if self.take("!").is_some() {
+        if self.consume("!") {
             return Some(!self.term(depth + 1)?);
         }
-        let label = self.label;
+
+        let look_up = self.look_up;
         let word = self.word();
-        if self.take("(").is_none() {
-            return self.comparison(label(word)).filter(|_| !word.is_empty());
+        if !self.consume("(") {
+            if word.is_empty() {
+                return None;
+            }
+            return self.comparison(look_up(word));
         }
+
         let result = match word {
             "" => self.disjunction(depth + 1)?,
             "all" => Match::Yes,
             "global" => Match::No,
-            "has" => label(self.word()).satisfies(|_| true),
+            "has" => look_up(self.word()).exists(),
             _ => return None,
         };
-        self.take(")")?;
+        self.require(")")?;
         Some(result)
     }
 
+    /// Reads the operator and the operand that follow the name of a label.
     fn comparison(&mut self, label: Label<'_>) -> Option<Match> {
-        let operators = ["==", "!=", "in", "not in", "contains", "starts with", "ends with"];
-        let operator = operators.into_iter().find(|operator| self.take(operator).is_some())?;
-        let values =
-            if matches!(operator, "in" | "not in") { self.set()? } else { vec![self.string()?] };
+        let operator = OPERATORS.into_iter().find(|operator| self.consume(operator))?;
+        if matches!(operator, "in" | "not in") {
+            let values = self.string_set()?;
+            let is_listed = label.satisfies(|value| values.contains(&value));
+            return Some(if operator == "in" { is_listed } else { !is_listed });
+        }
+
+        let operand = self.quoted_string()?;
         Some(match operator {
-            "contains" => label.satisfies(|value| value.contains(values[0])),
-            "starts with" => label.satisfies(|value| value.starts_with(values[0])),
-            "ends with" => label.satisfies(|value| value.ends_with(values[0])),
-            "==" | "in" => label.satisfies(|value| values.contains(&value)),
-            _ => !label.satisfies(|value| values.contains(&value)),
+            "contains" => label.satisfies(|value| value.contains(operand)),
+            "starts with" => label.satisfies(|value| value.starts_with(operand)),
+            "ends with" => label.satisfies(|value| value.ends_with(operand)),
+            "==" => label.satisfies(|value| value == operand),
+            _ => !label.satisfies(|value| value == operand),
         })
     }
 
-    fn set(&mut self) -> Option<Vec<&'p str>> {
-        self.take("{")?;
+    /// Reads `{'a', 'b'}`.
+    fn string_set(&mut self) -> Option<Vec<&'p str>> {
+        self.require("{")?;
         let mut values = Vec::new();
-        while self.take("}").is_none() {
+        while !self.consume("}") {
             if !values.is_empty() {
-                self.take(",")?;
+                self.require(",")?;
             }
-            values.push(self.string()?);
+            values.push(self.quoted_string()?);
         }
         Some(values)
     }
 
-    fn string(&mut self) -> Option<&'p str> {
-        let quote = ["'", "\""].into_iter().find(|quote| self.take(quote).is_some())?;
+    fn quoted_string(&mut self) -> Option<&'p str> {
+        let quote = ["'", "\""].into_iter().find(|quote| self.consume(quote))?;
         let (string, rest) = self.rest.split_once(quote)?;
         self.rest = rest;
         Some(string)
     }
 
+    /// Reads the name of a label or function. The result is empty if no name follows.
     fn word(&mut self) -> &'p str {
         let text = self.rest.trim_start();
         self.rest = text.trim_start_matches(|letter: char| {
@@ -100,7 +125,13 @@ impl<'p> Parser<'p, '_> {
         &text[..text.len() - self.rest.len()]
     }
 
-    fn take(&mut self, token: &str) -> Option<()> {
+    /// Skips the token if it comes next, and returns whether it did.
+    fn consume(&mut self, token: &str) -> bool {
+        self.require(token).is_some()
+    }
+
+    /// Skips a token that must come next.
+    fn require(&mut self, token: &str) -> Option<()> {
         self.rest = self.rest.trim_start().strip_prefix(token)?;
         Some(())
     }

@@ -1,4 +1,6 @@
-//! The selectors and rules of Cilium's policies.
+//! Evaluates `CiliumNetworkPolicy` and `CiliumClusterwideNetworkPolicy`.
+//!
+//! In all functions, `namespace` is the policy's own, and `None` for a cluster-wide policy.
 
 use super::{
     labels::{Label, Match, NAMESPACE_NAME, Pod, selected},
@@ -7,52 +9,68 @@ use super::{
 use crate::manifest::object::json::{list, map, text};
 use serde_json::Value;
 
-const NAMESPACE: &str = "io.kubernetes.pod.namespace";
-const OF_NAMESPACE: &str = "io.cilium.k8s.namespace.labels.";
-const NODES: [&str; 3] = ["host", "remote-node", "kube-apiserver"];
-const NO_PODS: [&str; 5] = ["world", "world-ipv4", "world-ipv6", "health", "ingress"];
+/// The label in which Cilium stores the name of a pod's namespace.
+const NAMESPACE_LABEL: &str = "io.kubernetes.pod.namespace";
+/// The prefix under which Cilium gives a pod the labels of its namespace.
+const NAMESPACE_LABELS_PREFIX: &str = "io.cilium.k8s.namespace.labels.";
 
+/// The values of `fromEntities` and `toEntities` that stand for nodes.
+const NODE_ENTITIES: [&str; 3] = ["host", "remote-node", "kube-apiserver"];
+/// The other values that never stand for a pod.
+const NON_POD_ENTITIES: [&str; 5] = ["world", "world-ipv4", "world-ipv6", "health", "ingress"];
+
+/// Whether the policy applies to the pod's traffic in this direction.
 pub(super) fn applies(spec: &Value, pod: &Pod<'_>, direction: Direction) -> Match {
-    let has_rules = !spec[direction.field()].is_null() || !denials(spec, direction).is_empty();
+    let has_rules = !spec[direction.field()].is_null() || !deny_rules(spec, direction).is_empty();
     let has_direction = has_rules || spec["enableDefaultDeny"][direction.field()] == true;
-    Match::from(has_direction && spec["nodeSelector"].is_null())
-        .min(selected(&spec["endpointSelector"], |key| label(pod, key)))
+    let is_for_pods = spec["nodeSelector"].is_null();
+
+    let selects_pod = selected(&spec["endpointSelector"], |key| pod_label(pod, key));
+    Match::from(has_direction && is_for_pods).min(selects_pod)
 }
 
-/// `namespace` is `None` for a policy of the whole cluster.
+/// Returns what the policy does with the traffic.
 pub(super) fn effect(spec: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> Effect {
     let field = traffic.direction.field();
-    let rules = list(&spec[field], "");
-    let any_covers =
-        |rules: &[Value]| Match::any(rules.iter().map(|rule| covers(rule, namespace, traffic)));
-    // These narrow the rules of every other policy.
-    if rules.iter().any(|rule| !rule["fromRequires"].is_null() || !rule["toRequires"].is_null()) {
+    let allow_rules = list(&spec[field], "");
+    if allow_rules.iter().any(narrows_other_policies) {
         return Effect::UNKNOWN;
     }
+
     Effect {
         isolates: Match::from(spec["enableDefaultDeny"][field] != false),
-        allows: any_covers(rules),
-        denies: any_covers(denials(spec, traffic.direction)),
+        allows: any_rule_covers(allow_rules, namespace, traffic),
+        denies: any_rule_covers(deny_rules(spec, traffic.direction), namespace, traffic),
     }
 }
 
-fn denials(spec: &Value, direction: Direction) -> &[Value] {
+/// `fromRequires` and `toRequires` narrow the rules of every other policy.
+fn narrows_other_policies(rule: &Value) -> bool {
+    !rule["fromRequires"].is_null() || !rule["toRequires"].is_null()
+}
+
+fn deny_rules(spec: &Value, direction: Direction) -> &[Value] {
     list(spec, &format!("/{}Deny", direction.field()))
 }
 
-/// Cilium writes the source of a label before a colon, and adds labels of its own.
-fn label<'a>(pod: &Pod<'a>, key: &str) -> Label<'a> {
+/// Looks up a label of the pod, including the labels that Cilium adds.
+fn pod_label<'a>(pod: &Pod<'a>, key: &str) -> Label<'a> {
+    // Cilium writes the source of a label before a colon, as in `k8s:app`.
     let key = key.split_once(':').map_or(key, |(_, key)| key);
-    match key.strip_prefix(OF_NAMESPACE) {
+    match key.strip_prefix(NAMESPACE_LABELS_PREFIX) {
         Some(key) => pod.namespace_label(key),
-        None if key == NAMESPACE => pod.namespace_label(NAMESPACE_NAME),
+        None if key == NAMESPACE_LABEL => pod.namespace_label(NAMESPACE_NAME),
         None if key.starts_with("io.cilium.") => Label::Unknown,
         None => pod.label(key),
     }
 }
 
-/// A rule without fields covers nothing.
-fn covers(rule: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> Match {
+fn any_rule_covers(rules: &[Value], namespace: Option<&str>, traffic: &Traffic<'_>) -> Match {
+    Match::any(rules.iter().map(|rule| rule_covers(rule, namespace, traffic)))
+}
+
+/// Whether all fields of a rule cover the traffic. A rule without fields covers nothing.
+fn rule_covers(rule: &Value, namespace: Option<&str>, traffic: &Traffic<'_>) -> Match {
     map(rule, "")
         .iter()
         .map(|(field, value)| field_covers(field, list(value, ""), namespace, traffic))
@@ -66,64 +84,90 @@ fn field_covers(
     namespace: Option<&str>,
     traffic: &Traffic<'_>,
 ) -> Match {
-    let each = entries.iter();
+    if entries.is_empty() {
+        return Match::Maybe;
+    }
+
     match (field, traffic.peer) {
-        _ if entries.is_empty() => Match::Maybe,
-        ("toPorts", _) => Match::any(each.map(|ports| has_port(ports, traffic))),
-        ("icmps", _) | ("toFQDNs", None) => Match::No,
-        ("toEndpoints", None)
-            if !may_hold_name_server(namespace) && !entries.iter().any(names_namespaces) =>
-        {
-            Match::No
+        ("toPorts", _) => Match::any(entries.iter().map(|entry| port_rule_covers(entry, traffic))),
+        ("icmps", _) => Match::No,
+        (_, Some(peer)) => field_covers_pod(field, entries, namespace, peer),
+        (_, None) => field_covers_name_server(field, entries, namespace),
+    }
+}
+
+fn field_covers_pod(
+    field: &str,
+    entries: &[Value],
+    namespace: Option<&str>,
+    peer: &Pod<'_>,
+) -> Match {
+    if peer.spec["hostNetwork"] == true {
+        return Match::Maybe;
+    }
+
+    match field {
+        "fromEndpoints" | "toEndpoints" => {
+            Match::any(entries.iter().map(|selector| selects_peer(selector, namespace, peer)))
         }
-        (_, Some(peer)) if peer.spec["hostNetwork"] == true => Match::Maybe,
-        ("fromEndpoints" | "toEndpoints", Some(peer)) => {
-            Match::any(each.map(|selector| is_endpoint(selector, namespace, peer)))
+        "fromEntities" | "toEntities" => {
+            Match::any(entries.iter().map(|entity| entity_includes_pods(text(entity, ""))))
         }
-        ("fromEntities" | "toEntities", Some(_)) => {
-            Match::any(each.map(|entity| is_entity(text(entity, ""))))
-        }
-        // Addresses stand only for what is outside the cluster.
-        ("fromCIDR" | "toCIDR" | "fromCIDRSet" | "toCIDRSet", Some(_)) => Match::No,
+        // In Cilium, a CIDR only matches addresses outside the cluster.
+        "fromCIDR" | "toCIDR" | "fromCIDRSet" | "toCIDRSet" => Match::No,
         _ => Match::Maybe,
     }
 }
 
-/// A selector that says nothing about namespaces means that of its policy.
-fn is_endpoint(selector: &Value, namespace: Option<&str>, peer: &Pod<'_>) -> Match {
-    let is_in_reach =
-        names_namespaces(selector) || namespace.is_none_or(|namespace| namespace == peer.namespace);
-    Match::from(is_in_reach).min(selected(selector, |key| label(peer, key)))
+/// The name server's labels depend on the cluster, so the answer is never [`Match::Yes`].
+fn field_covers_name_server(field: &str, entries: &[Value], namespace: Option<&str>) -> Match {
+    let is_ruled_out = match field {
+        "toFQDNs" => true,
+        "toEndpoints" => {
+            !may_hold_name_server(namespace) && !entries.iter().any(mentions_namespaces)
+        }
+        _ => false,
+    };
+    if is_ruled_out { Match::No } else { Match::Maybe }
 }
 
-fn names_namespaces(selector: &Value) -> bool {
-    let written = selector.to_string();
-    written.contains(NAMESPACE) || written.contains(OF_NAMESPACE)
+/// Whether an endpoint selector matches the peer. A selector that does not mention namespaces is
+/// limited to the policy's own namespace.
+fn selects_peer(selector: &Value, namespace: Option<&str>, peer: &Pod<'_>) -> Match {
+    let is_in_scope = mentions_namespaces(selector)
+        || namespace.is_none_or(|namespace| namespace == peer.namespace);
+    Match::from(is_in_scope).min(selected(selector, |key| pod_label(peer, key)))
 }
 
-fn is_entity(entity: &str) -> Match {
+fn mentions_namespaces(selector: &Value) -> bool {
+    let json = selector.to_string();
+    json.contains(NAMESPACE_LABEL) || json.contains(NAMESPACE_LABELS_PREFIX)
+}
+
+fn entity_includes_pods(entity: &str) -> Match {
     match entity {
         "all" | "cluster" => Match::Yes,
-        _ if NODES.contains(&entity) || NO_PODS.contains(&entity) => Match::No,
+        _ if NODE_ENTITIES.contains(&entity) || NON_POD_ENTITIES.contains(&entity) => Match::No,
         _ => Match::Maybe,
     }
 }
 
-fn has_port(entry: &Value, traffic: &Traffic<'_>) -> Match {
-    let ports = list(entry, "/ports")
-        .iter()
-        .map(|port| is_port(port, traffic))
-        .max()
-        .unwrap_or(Match::Maybe);
+/// Whether an entry of `toPorts` covers the traffic.
+fn port_rule_covers(entry: &Value, traffic: &Traffic<'_>) -> Match {
+    let ports = list(entry, "/ports").iter();
+    let has_port = ports.map(|port| port_matches(port, traffic)).max().unwrap_or(Match::Maybe);
+
     // Any other field, such as `rules`, sends the connection through a proxy.
-    if map(entry, "").len() > 1 { ports.min(Match::Maybe) } else { ports }
+    let has_other_fields = map(entry, "").len() > 1;
+    if has_other_fields { has_port.min(Match::Maybe) } else { has_port }
 }
 
-fn is_port(port: &Value, traffic: &Traffic<'_>) -> Match {
-    let number = if port["port"] == "0" {
+fn port_matches(port: &Value, traffic: &Traffic<'_>) -> Match {
+    let is_any_port = port["port"] == "0";
+    let has_number = if is_any_port {
         Match::Yes
     } else {
         traffic.has_port_between(&port["port"], &port["endPort"])
     };
-    number.min(traffic.has_protocol(&port["protocol"]))
+    has_number.min(traffic.has_protocol(&port["protocol"]))
 }

@@ -1,19 +1,23 @@
-//! What the files say about the labels by which a network plugin selects a pod or its namespace.
+//! Looks up the labels of a pod and of its namespace, and evaluates label selectors against them.
+//!
+//! The manifests do not show every label that a pod has in a cluster, so an answer can be "maybe".
 
 use crate::manifest::object::json::{list, map, text};
 use serde_json::{Map, Value};
 use std::ops::Not;
 
+/// The label in which Kubernetes stores the name of each namespace.
 pub(crate) const NAMESPACE_NAME: &str = "kubernetes.io/metadata.name";
 
-/// Parts of the labels that controllers add to pods.
+/// Substrings of the names of the labels that controllers add to pods.
 const ADDED_LABELS: [&str; 2] = ["kubernetes.io/pod-", "job-name"];
 
+/// Whether a controller adds this label, so that it is missing from the pod template.
 pub(in crate::manifest::object) fn is_added_later(label: &str) -> bool {
     ADDED_LABELS.iter().any(|part| label.contains(part))
 }
 
-/// Whether something applies. `min` is "and", and `max` is "or".
+/// A three-valued answer to whether a selector or rule applies. `min` is "and", and `max` is "or".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::manifest::object) enum Match {
     #[default]
@@ -42,16 +46,23 @@ impl Not for Match {
     type Output = Self;
 
     fn not(self) -> Self {
-        if self == Self::Maybe { self } else { Self::from(self == Self::No) }
+        match self {
+            Self::No => Self::Yes,
+            Self::Maybe => Self::Maybe,
+            Self::Yes => Self::No,
+        }
     }
 }
 
+/// The value of a label, as far as the manifests show it.
 #[derive(Clone, Copy)]
 pub(super) enum Label<'a> {
     Is(&'a str),
-    /// The namespace `default`. Manifests without a namespace may be applied to any other.
+    /// The value is likely but not certain. This is used for the namespace `default`, because
+    /// manifests without a namespace may be applied to any other.
     Presumably(&'a str),
     Absent,
+    /// Only a cluster shows whether the label exists.
     Unknown,
 }
 
@@ -65,15 +76,19 @@ impl Label<'_> {
             Self::Presumably(_) | Self::Unknown => Match::Maybe,
         }
     }
+
+    pub(super) fn exists(self) -> Match {
+        self.satisfies(|_| true)
+    }
 }
 
-/// A pod as policies see it.
+/// The properties of a pod that network policies select by.
 pub(crate) struct Pod<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) labels: &'a Map<String, Value>,
-    /// `None` if no file has the namespace.
+    /// `None` if no manifest declares the Namespace.
     pub(crate) namespace_labels: Option<&'a Map<String, Value>>,
-    /// Its containers give ports their names.
+    /// The pod's spec, whose containers define the named ports.
     pub(crate) spec: &'a Value,
 }
 
@@ -87,38 +102,41 @@ impl<'a> Pod<'a> {
     }
 
     pub(super) fn namespace_label(&self, key: &str) -> Label<'a> {
-        match (key, self.namespace_labels) {
-            (NAMESPACE_NAME, None) if self.namespace == "default" => {
-                Label::Presumably(self.namespace)
+        if key == NAMESPACE_NAME {
+            if self.namespace == "default" && self.namespace_labels.is_none() {
+                return Label::Presumably(self.namespace);
             }
-            (NAMESPACE_NAME, _) => Label::Is(self.namespace),
-            (_, Some(labels)) => {
-                labels.get(key).and_then(Value::as_str).map_or(Label::Absent, Label::Is)
-            }
-            (_, None) => Label::Unknown,
+            return Label::Is(self.namespace);
         }
+
+        let Some(labels) = self.namespace_labels else { return Label::Unknown };
+        labels.get(key).and_then(Value::as_str).map_or(Label::Absent, Label::Is)
     }
 }
 
-/// Evaluates `matchLabels` and `matchExpressions`. A selector that is left out selects all.
-pub(super) fn selected<'a>(selector: &Value, label: impl Fn(&str) -> Label<'a>) -> Match {
-    let pairs = map(selector, "/matchLabels")
-        .iter()
-        .map(|(key, wanted)| label(key).satisfies(|value| wanted.as_str() == Some(value)));
-    let expressions = list(selector, "/matchExpressions")
-        .iter()
-        .map(|expression| meets(expression, label(text(expression, "/key"))));
-    Match::all(pairs.chain(expressions))
+/// Evaluates `matchLabels` and `matchExpressions` against the labels that `look_up` returns. A
+/// selector that is left out selects everything.
+pub(super) fn selected<'a>(selector: &Value, look_up: impl Fn(&str) -> Label<'a>) -> Match {
+    let mut result = Match::Yes;
+    for (key, wanted) in map(selector, "/matchLabels") {
+        let has_value = look_up(key).satisfies(|value| wanted.as_str() == Some(value));
+        result = result.min(has_value);
+    }
+    for expression in list(selector, "/matchExpressions") {
+        let label = look_up(text(expression, "/key"));
+        result = result.min(expression_matches(expression, label));
+    }
+    result
 }
 
-fn meets(expression: &Value, label: Label<'_>) -> Match {
-    let is_listed =
-        label.satisfies(|value| list(expression, "/values").contains(&Value::from(value)));
+fn expression_matches(expression: &Value, label: Label<'_>) -> Match {
+    let values = list(expression, "/values");
+    let is_listed = label.satisfies(|value| values.contains(&Value::from(value)));
     match text(expression, "/operator") {
         "In" => is_listed,
         "NotIn" => !is_listed,
-        "Exists" => label.satisfies(|_| true),
-        "DoesNotExist" => !label.satisfies(|_| true),
+        "Exists" => label.exists(),
+        "DoesNotExist" => !label.exists(),
         _ => Match::Maybe,
     }
 }

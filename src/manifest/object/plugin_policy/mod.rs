@@ -1,5 +1,7 @@
-//! Reads a network plugin's own policies as far as they are plain: which pods they select, and
-//! which traffic their rules cover.
+//! Evaluates the policies of network plugins, such as Cilium and Calico: which pods they select,
+//! and which traffic their rules cover.
+//!
+//! Only simple selectors and rules are understood. For the rest, the answer is [`Match::Maybe`].
 
 mod calico;
 mod calico_selector;
@@ -13,15 +15,15 @@ use labels::{Match, Pod, selected};
 use serde_json::Value;
 use traffic::{Direction, Effect, Traffic};
 
-enum Plugin {
+enum PolicyPlugin {
     Cilium,
     Calico,
-    /// Such as an `AdminNetworkPolicy`. Its rules are not read.
+    /// Any other kind of policy, such as an `AdminNetworkPolicy`. Its rules are not read.
     Other,
 }
 
-impl Plugin {
-    fn of(policy: &Object) -> Self {
+impl PolicyPlugin {
+    fn for_policy(policy: &Object) -> Self {
         match policy.group() {
             "projectcalico.org" | "crd.projectcalico.org" => Self::Calico,
             _ if policy.kind().starts_with("Cilium") => Self::Cilium,
@@ -30,61 +32,68 @@ impl Plugin {
     }
 }
 
+/// Whether the policy may apply to the pod's traffic in this direction.
 pub(super) fn may_select(policy: &Object, pod: &Pod<'_>, direction: Direction) -> bool {
-    specs(policy).any(|spec| applies(policy, spec, pod, direction) != Match::No)
+    specs(policy).any(|spec| spec_applies(policy, spec, pod, direction) != Match::No)
 }
 
-/// What the policies do together.
+/// Returns the combined effect of the policies on the traffic.
 pub(super) fn effect(policies: &[&Object], traffic: &Traffic<'_>) -> Effect {
-    let mut all = Effect::default();
+    let mut combined = Effect::default();
     for policy in policies {
         for spec in specs(policy) {
-            let applies = applies(policy, spec, traffic.own, traffic.direction);
-            let effect = match Plugin::of(policy) {
-                _ if applies == Match::No => continue,
-                Plugin::Cilium => cilium::effect(spec, namespace(policy), traffic),
-                Plugin::Calico => calico::effect(spec, namespace(policy), traffic),
-                Plugin::Other => Effect::UNKNOWN,
+            let applies = spec_applies(policy, spec, traffic.own, traffic.direction);
+            if applies == Match::No {
+                continue;
+            }
+
+            let effect = match PolicyPlugin::for_policy(policy) {
+                PolicyPlugin::Cilium => cilium::effect(spec, own_namespace(policy), traffic),
+                PolicyPlugin::Calico => calico::effect(spec, own_namespace(policy), traffic),
+                PolicyPlugin::Other => Effect::UNKNOWN,
             };
-            all = all.or(effect.limited_to(applies));
+            combined = combined.or(effect.limited_to(applies));
         }
     }
-    all
+    combined
 }
 
+/// Returns the policy's `spec`, and the entries of `specs`, which Cilium also allows.
 fn specs(policy: &Object) -> impl Iterator<Item = &Value> {
     policy.at("/spec").into_iter().chain(list(&policy.json, "/specs"))
 }
 
-/// `None` for a policy of the whole cluster.
-fn namespace(policy: &Object) -> Option<&str> {
-    let is_of_cluster =
+/// Returns the policy's namespace, or `None` for a cluster-wide policy.
+fn own_namespace(policy: &Object) -> Option<&str> {
+    let is_cluster_wide =
         ["Cluster", "Global", "Admin"].iter().any(|word| policy.kind().contains(word));
-    (!is_of_cluster).then(|| policy.namespace())
+    if is_cluster_wide { None } else { Some(policy.namespace()) }
 }
 
-fn applies(policy: &Object, spec: &Value, pod: &Pod<'_>, direction: Direction) -> Match {
-    if namespace(policy).is_some_and(|namespace| namespace != pod.namespace) {
+fn spec_applies(policy: &Object, spec: &Value, pod: &Pod<'_>, direction: Direction) -> Match {
+    if own_namespace(policy).is_some_and(|namespace| namespace != pod.namespace) {
         return Match::No;
     }
-    match Plugin::of(policy) {
-        Plugin::Cilium => cilium::applies(spec, pod, direction),
-        // It only reports what it would do.
-        Plugin::Calico if policy.kind().starts_with("Staged") => Match::No,
-        Plugin::Calico => calico::applies(spec, pod, direction),
-        Plugin::Other => has_subject(spec, pod),
+
+    match PolicyPlugin::for_policy(policy) {
+        PolicyPlugin::Cilium => cilium::applies(spec, pod, direction),
+        // A staged policy only reports what it would do.
+        PolicyPlugin::Calico if policy.kind().starts_with("Staged") => Match::No,
+        PolicyPlugin::Calico => calico::applies(spec, pod, direction),
+        PolicyPlugin::Other => is_subject(spec, pod),
     }
 }
 
-fn has_subject(spec: &Value, pod: &Pod<'_>) -> Match {
+/// Whether the `podSelector` and the selectors in `subject` all select the pod.
+fn is_subject(spec: &Value, pod: &Pod<'_>) -> Match {
     let subject = &spec["subject"];
-    let of_pods = [&spec["podSelector"], &subject["pods"]["podSelector"]]
-        .map(|selector| selected(selector, |key| pod.label(key)));
-    let of_namespaces = [&subject["namespaces"], &subject["pods"]["namespaceSelector"]];
-    Match::all(
-        of_namespaces
-            .into_iter()
-            .map(|selector| selected(selector, |key| pod.namespace_label(key)))
-            .chain(of_pods),
-    )
+
+    let mut result = Match::Yes;
+    for selector in [&spec["podSelector"], &subject["pods"]["podSelector"]] {
+        result = result.min(selected(selector, |key| pod.label(key)));
+    }
+    for selector in [&subject["namespaces"], &subject["pods"]["namespaceSelector"]] {
+        result = result.min(selected(selector, |key| pod.namespace_label(key)));
+    }
+    result
 }

@@ -1,4 +1,4 @@
-//! A connection as a policy at one of its ends sees it, and what policies do with it.
+//! Describes a connection from the view of one of its two pods, and the effect of policies on it.
 
 use super::labels::{Match, Pod};
 use serde_json::Value;
@@ -6,59 +6,69 @@ use serde_json::Value;
 /// The direction of a new connection, as the isolated pod sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Direction {
-    /// It comes in.
+    /// Another party connects to the pod.
     Ingress,
-    /// It goes out.
+    /// The pod connects to another party.
     Egress,
 }
 
 impl Direction {
-    /// The field of a policy with its rules.
+    /// Returns the name of the field that holds a policy's rules for this direction.
     pub(super) fn field(self) -> &'static str {
-        if self == Self::Ingress { "ingress" } else { "egress" }
+        match self {
+            Self::Ingress => "ingress",
+            Self::Egress => "egress",
+        }
     }
 }
 
-/// Whether the name server may be among the pods of a policy's own namespace. `None` stands for the
-/// whole cluster.
+/// Whether the cluster's name server may run in a policy's own namespace. `None` stands for a
+/// cluster-wide policy.
 pub(super) fn may_hold_name_server(namespace: Option<&str>) -> bool {
     namespace.is_none_or(|namespace| namespace == "kube-system")
 }
 
+/// A connection, as the policies of one of its two pods see it.
 pub(in crate::manifest::object) struct Traffic<'t> {
     pub(in crate::manifest::object) direction: Direction,
-    /// The pod whose policies are asked.
+    /// The pod whose policies are evaluated.
     pub(in crate::manifest::object) own: &'t Pod<'t>,
-    /// `None` for the name server, whose labels depend on the cluster.
+    /// The other pod. `None` for the name server, whose labels depend on the cluster.
     pub(in crate::manifest::object) peer: Option<&'t Pod<'t>>,
     pub(in crate::manifest::object) protocol: &'static str,
     pub(in crate::manifest::object) port: u16,
 }
 
 impl Traffic<'_> {
-    /// The ends of the range are numbers or texts. The name of a port is not looked up.
+    /// Whether the port is in a range, whose ends may be numbers or numeric strings. A named port
+    /// is not looked up and gives [`Match::Maybe`].
     pub(super) fn has_port_between(&self, first: &Value, last: &Value) -> Match {
-        let number = |port: &Value| port.as_u64().or_else(|| port.as_str()?.parse().ok());
-        let Some(first) = number(first) else { return Match::Maybe };
-        Match::from(
-            (first..=number(last).unwrap_or(first).max(first)).contains(&u64::from(self.port)),
-        )
+        let Some(first) = port_number(first) else { return Match::Maybe };
+        let last = port_number(last).unwrap_or(first).max(first);
+        Match::from((first..=last).contains(&u64::from(self.port)))
     }
 
-    pub(super) fn has_protocol(&self, written: &Value) -> Match {
-        match written {
+    /// Whether the `protocol` field of a rule covers this connection.
+    pub(super) fn has_protocol(&self, protocol: &Value) -> Match {
+        match protocol {
             Value::Null => Match::Yes,
             Value::String(name) => {
-                Match::from(["", "ANY", self.protocol].contains(&name.to_uppercase().as_str()))
+                let name = name.to_uppercase();
+                Match::from(["", "ANY", self.protocol].contains(&name.as_str()))
             }
             _ => Match::Maybe,
         }
     }
 }
 
+fn port_number(port: &Value) -> Option<u64> {
+    port.as_u64().or_else(|| port.as_str()?.parse().ok())
+}
+
+/// The effect of one or more policies on a connection.
 #[derive(Clone, Copy, Default)]
 pub(in crate::manifest::object) struct Effect {
-    /// What no rule allows is dropped.
+    /// Whether traffic that no rule allows is dropped.
     pub(in crate::manifest::object) isolates: Match,
     pub(in crate::manifest::object) allows: Match,
     pub(in crate::manifest::object) denies: Match,
@@ -68,6 +78,7 @@ impl Effect {
     pub(super) const UNKNOWN: Self =
         Self { isolates: Match::Maybe, allows: Match::Maybe, denies: Match::Maybe };
 
+    /// Returns the effect of both policies together.
     pub(super) fn or(self, other: Self) -> Self {
         Self {
             isolates: self.isolates.max(other.isolates),
@@ -76,10 +87,10 @@ impl Effect {
         }
     }
 
-    /// The effect of rules that may not apply to the pod.
+    /// Weakens the effect of rules that may not apply to the pod.
     pub(super) fn limited_to(self, applies: Match) -> Self {
-        // Where they do not apply, they drop nothing. So rules that allow the traffic never isolate
-        // it.
+        // Rules that allow the traffic never drop it: either they apply and allow it, or they do
+        // not apply at all.
         let isolates = self.isolates.min(applies).min(!self.allows);
         Self { isolates, allows: self.allows.min(applies), denies: self.denies.min(applies) }
     }

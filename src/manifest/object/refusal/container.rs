@@ -1,174 +1,190 @@
-//! One container: name, image, ports, environment, resources, probes and mounts.
+//! Validates one container: its name, image, ports, environment, resources, probes and mounts.
 
 use super::words::{self, Report};
-use crate::manifest::{Container, Quantity};
+use crate::manifest::{Container, Quantity, object::pointer};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
+/// `volumes` has the names that the container may mount.
 pub(super) fn check(report: &mut Report<'_>, container: &Container<'_>, volumes: &BTreeSet<&str>) {
     let at = container.pointer.as_str();
     report.name(&format!("{at}/name"), words::is_label, words::LABEL);
-    let image = format!("{at}/image");
-    // A template with such an image is accepted, but none of its pods.
-    if report.needed(&image, "").is_some_and(|text| text.trim() != text)
-        && report.object.kind() == "Pod"
-    {
-        report.invalid(&image, "must not have leading or trailing whitespace");
+    check_image(report, at);
+    for field in ["runAsUser", "runAsGroup"] {
+        user_id(report, &format!("{at}/securityContext/{field}"));
     }
-    report.one_of(&format!("{at}/imagePullPolicy"), &["Always", "IfNotPresent", "Never"]);
-    for id in ["runAsUser", "runAsGroup"] {
-        user_id(report, &format!("{at}/securityContext/{id}"));
-    }
-    ports(report, container);
-    environment(report, container);
-    resources(report, at);
-    for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
-        let here = format!("{at}/{probe}");
-        if report.at(&here).is_some_and(Value::is_object) {
-            if container.init {
-                report.forbidden(
-                    &here,
-                    "may not be set for init containers without restartPolicy=Always",
-                );
-            } else {
-                self::probe(report, &here, probe != "readinessProbe");
-            }
-        }
-    }
-    mounts(report, container, volumes);
+
+    check_ports(report, container);
+    check_environment(report, container);
+    check_resources(report, at);
+    check_probes(report, container);
+    check_mounts(report, container, volumes);
 }
 
+fn check_image(report: &mut Report<'_>, container_at: &str) {
+    let image_at = format!("{container_at}/image");
+    let image = report.needed(&image_at, "");
+    let has_outer_space = image.is_some_and(|image| image.trim() != image);
+    // The server accepts a template with such an image, but none of its pods.
+    if has_outer_space && report.object.kind() == "Pod" {
+        report.invalid(&image_at, "must not have leading or trailing whitespace");
+    }
+
+    let policy_at = format!("{container_at}/imagePullPolicy");
+    report.one_of(&policy_at, &["Always", "IfNotPresent", "Never"]);
+}
+
+/// Checks that a user or group ID is in the allowed range.
 pub(super) fn user_id(report: &mut Report<'_>, at: &str) {
-    if report
-        .at(at)
-        .and_then(Value::as_i64)
-        .is_some_and(|id| !(0..=i64::from(i32::MAX)).contains(&id))
-    {
+    if report.integer(at).is_some_and(|id| !(0..=i64::from(i32::MAX)).contains(&id)) {
         report.invalid(at, "must be between 0 and 2147483647, inclusive");
     }
 }
 
-fn ports(report: &mut Report<'_>, container: &Container<'_>) {
+fn check_ports(report: &mut Report<'_>, container: &Container<'_>) {
     let mut names = BTreeSet::new();
-    for (here, port) in container.items("ports") {
+    for (at, port) in container.items("ports") {
+        let number_at = format!("{at}/containerPort");
         if port.get("containerPort").and_then(Value::as_i64).unwrap_or(0) == 0 {
-            report.required(&format!("{here}/containerPort"), "");
+            report.required(&number_at, "");
         }
-        report.port(&format!("{here}/containerPort"));
-        if port.get("hostPort").is_some_and(|port| *port != 0) {
-            report.port(&format!("{here}/hostPort"));
+        report.port(&number_at);
+        if port.get("hostPort").is_some_and(|host_port| *host_port != 0) {
+            report.port(&format!("{at}/hostPort"));
         }
-        report.one_of(&format!("{here}/protocol"), &["SCTP", "TCP", "UDP"]);
-        let name = format!("{here}/name");
-        let Some(text) = report.text(&name).filter(|text| !text.is_empty()) else { continue };
-        report.port_name(&name, text);
-        if !names.insert(text) {
-            report.duplicate(&name);
+        report.one_of(&format!("{at}/protocol"), &["SCTP", "TCP", "UDP"]);
+
+        let name_at = format!("{at}/name");
+        let Some(name) = report.text(&name_at).filter(|name| !name.is_empty()) else { continue };
+        report.port_name(&name_at, name);
+        if !names.insert(name) {
+            report.duplicate(&name_at);
         }
     }
 }
 
-fn environment(report: &mut Report<'_>, container: &Container<'_>) {
-    for (here, variable) in container.items("env") {
-        let name = format!("{here}/name");
-        if report
-            .needed(&name, "")
-            .is_some_and(|text| text.contains('=') || text.chars().any(char::is_control))
-        {
+fn check_environment(report: &mut Report<'_>, container: &Container<'_>) {
+    for (at, variable) in container.items("env") {
+        let name_at = format!("{at}/name");
+        let name = report.needed(&name_at, "");
+        if name.is_some_and(|name| name.contains('=') || name.chars().any(char::is_control)) {
             report.invalid(
-                &name,
+                &name_at,
                 "a valid environment variable name must consist only of printable ASCII \
                  characters other than '='",
             );
         }
-        let Some(from) = variable.get("valueFrom").and_then(Value::as_object) else { continue };
-        let at = format!("{here}/valueFrom");
-        if variable.get("value").and_then(Value::as_str).is_some_and(|value| !value.is_empty()) {
-            report.invalid(&at, "may not be specified when `value` is not empty");
-        }
-        match from.values().filter(|source| !source.is_null()).count() {
-            0 => report.invalid(
-                &at,
-                "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or \
-                 `secretKeyRef`",
-            ),
-            1 => {}
-            _ => report.invalid(&at, "may not have more than one field specified at a time"),
-        }
-        for source in ["configMapKeyRef", "secretKeyRef"] {
-            if from.get(source).is_some_and(Value::is_object) {
-                report.needed(&format!("{at}/{source}/key"), "");
-            }
+
+        check_value_from(report, &format!("{at}/valueFrom"), variable);
+    }
+}
+
+/// `at` is the pointer to the variable's `valueFrom`.
+fn check_value_from(report: &mut Report<'_>, at: &str, variable: &Value) {
+    let Some(sources) = variable.get("valueFrom").and_then(Value::as_object) else { return };
+
+    let value = variable.get("value").and_then(Value::as_str).unwrap_or_default();
+    if !value.is_empty() {
+        report.invalid(at, "may not be specified when `value` is not empty");
+    }
+
+    match sources.values().filter(|source| !source.is_null()).count() {
+        0 => report.invalid(
+            at,
+            "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or \
+             `secretKeyRef`",
+        ),
+        1 => {}
+        _ => report.invalid(at, "may not have more than one field specified at a time"),
+    }
+
+    for source in ["configMapKeyRef", "secretKeyRef"] {
+        if sources.get(source).is_some_and(Value::is_object) {
+            report.needed(&format!("{at}/{source}/key"), "");
         }
     }
 }
 
-fn resources(report: &mut Report<'_>, at: &str) {
-    let amount = |report: &Report<'_>, field: &str, name: &str| {
-        report
-            .at(&format!("{at}/resources/{field}/{name}"))
-            .and_then(|value| Quantity::of(value).ok())
-    };
+fn check_resources(report: &mut Report<'_>, container_at: &str) {
+    let requests_at = format!("{container_at}/resources/requests");
+    let limits_at = format!("{container_at}/resources/limits");
+
     for name in ["cpu", "memory", "ephemeral-storage"] {
-        let (request, limit) = (amount(report, "requests", name), amount(report, "limits", name));
-        for (field, value) in [("requests", request), ("limits", limit)] {
-            if value.is_some_and(Quantity::is_negative) {
-                report.invalid(
-                    &format!("{at}/resources/{field}/{name}"),
-                    "must be greater than or equal to 0",
-                );
-            }
-        }
+        let request_at = pointer::join(&requests_at, name);
+        let request = checked_quantity(report, &request_at);
+        let limit = checked_quantity(report, &pointer::join(&limits_at, name));
+
         if let (Some(request), Some(limit)) = (request, limit)
             && request > limit
         {
-            let here = format!("{at}/resources/requests/{name}");
-            let field = crate::manifest::object::pointer::dotted(
-                &report.object.json,
-                &format!("{at}/resources/requests"),
+            let field = pointer::dotted(&report.object.json, &requests_at);
+            let message = format!(
+                "Invalid value: \"{request}\": must be less than or equal to {name} limit of \
+                 {limit}"
             );
-            report.refuse_as(
-                &here,
-                &field,
-                format!(
-                    "Invalid value: \"{request}\": must be less than or equal to {name} limit of \
-                     {limit}"
-                ),
-            );
+            report.refuse_as(&request_at, &field, message);
         }
     }
 }
 
-fn probe(report: &mut Report<'_>, at: &str, restarts: bool) {
-    let handlers = ["exec", "httpGet", "tcpSocket", "grpc"];
-    let written: Vec<&str> = handlers
+/// Returns the quantity at a pointer, and refuses it if it is negative.
+fn checked_quantity(report: &mut Report<'_>, at: &str) -> Option<Quantity> {
+    let quantity = Quantity::of(report.at(at)?).ok()?;
+    if quantity.is_negative() {
+        report.invalid(at, "must be greater than or equal to 0");
+    }
+    Some(quantity)
+}
+
+fn check_probes(report: &mut Report<'_>, container: &Container<'_>) {
+    for probe in ["livenessProbe", "readinessProbe", "startupProbe"] {
+        let at = format!("{}/{probe}", container.pointer);
+        if !report.at(&at).is_some_and(Value::is_object) {
+            continue;
+        }
+        if container.init {
+            let detail = "may not be set for init containers without restartPolicy=Always";
+            report.forbidden(&at, detail);
+            continue;
+        }
+
+        check_probe_handler(report, &at);
+        let restarts_container = probe != "readinessProbe";
+        check_probe_timing(report, &at, restarts_container);
+    }
+}
+
+/// Checks that the probe has exactly one handler, and that the handler is complete.
+fn check_probe_handler(report: &mut Report<'_>, at: &str) {
+    let handlers: Vec<&str> = ["exec", "httpGet", "tcpSocket", "grpc"]
         .into_iter()
-        .filter(|handler| {
-            report.at(&format!("{at}/{handler}")).is_some_and(|value| !value.is_null())
-        })
+        .filter(|handler| report.is_set(&format!("{at}/{handler}")))
         .collect();
-    match written.as_slice() {
+    match handlers.as_slice() {
         [] => report.required(at, "must specify a handler type"),
         [_] => {}
         [_, second, ..] => {
             report.forbidden(&format!("{at}/{second}"), "may not specify more than 1 handler type");
         }
     }
-    let command = format!("{at}/exec/command");
-    if written.contains(&"exec")
-        && report.at(&command).and_then(Value::as_array).is_none_or(Vec::is_empty)
-    {
-        report.required(&command, "");
-    }
-    for handler in
-        ["httpGet", "tcpSocket", "grpc"].into_iter().filter(|handler| written.contains(handler))
-    {
-        let port = format!("{at}/{handler}/port");
-        if report.at(&port).is_none() {
-            report.refuse(&port, "Invalid value: 0: must be between 1 and 65535, inclusive");
+
+    for handler in handlers {
+        if handler == "exec" {
+            let command_at = format!("{at}/exec/command");
+            if report.has_no_items(&command_at) {
+                report.required(&command_at, "");
+            }
+        } else {
+            let port_at = format!("{at}/{handler}/port");
+            if report.at(&port_at).is_none() {
+                report.refuse(&port_at, "Invalid value: 0: must be between 1 and 65535, inclusive");
+            }
+            report.port(&port_at);
         }
-        report.port(&port);
     }
+}
+
+fn check_probe_timing(report: &mut Report<'_>, at: &str, restarts_container: bool) {
     for field in [
         "initialDelaySeconds",
         "timeoutSeconds",
@@ -178,23 +194,28 @@ fn probe(report: &mut Report<'_>, at: &str, restarts: bool) {
     ] {
         report.not_negative(&format!("{at}/{field}"));
     }
-    let threshold = format!("{at}/successThreshold");
-    if restarts
-        && report.at(&threshold).and_then(Value::as_i64).is_some_and(|threshold| threshold > 1)
-    {
-        report.invalid(&threshold, "must be 1");
+
+    let threshold_at = format!("{at}/successThreshold");
+    if restarts_container && report.integer(&threshold_at).is_some_and(|threshold| threshold > 1) {
+        report.invalid(&threshold_at, "must be 1");
     }
 }
 
-fn mounts(report: &mut Report<'_>, container: &Container<'_>, volumes: &BTreeSet<&str>) {
+fn check_mounts(report: &mut Report<'_>, container: &Container<'_>, volumes: &BTreeSet<&str>) {
     let mut paths = BTreeSet::new();
-    for (here, _) in container.items("volumeMounts") {
-        let (name, path) = (format!("{here}/name"), format!("{here}/mountPath"));
-        if let Some(volume) = report.needed(&name, "").filter(|volume| !volumes.contains(volume)) {
-            report.refuse(&name, format!("Not found: \"{volume}\""));
+    for (at, _) in container.items("volumeMounts") {
+        let name_at = format!("{at}/name");
+        if let Some(volume) = report.needed(&name_at, "")
+            && !volumes.contains(volume)
+        {
+            report.refuse(&name_at, format!("Not found: \"{volume}\""));
         }
-        if report.needed(&path, "").is_some_and(|text| !paths.insert(text)) {
-            report.invalid(&path, "must be unique");
+
+        let path_at = format!("{at}/mountPath");
+        if let Some(path) = report.needed(&path_at, "")
+            && !paths.insert(path)
+        {
+            report.invalid(&path_at, "must be unique");
         }
     }
 }

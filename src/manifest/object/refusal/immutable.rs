@@ -1,15 +1,15 @@
 //! Finds the immutable field behind a refused update. The API server's message often names only
 //! `spec`.
 
-use crate::manifest::{ManifestSet, Object, Quantity, pointer};
+use crate::manifest::{Difference, ManifestSet, Object, Quantity, pointer};
 use serde_json::Value;
 
-/// Words by which an API server refuses to change a field.
-const WORDS: [&str; 5] =
+/// Parts of the messages with which an API server refuses to change a field.
+const IMMUTABLE_MESSAGES: [&str; 5] =
     ["immutable", "are forbidden", "may not change", "can not be less than", "must support resize"];
 
-/// The fields that cannot change, or only in some ways.
-fn fields(kind: &str) -> &'static [&'static str] {
+/// Returns the fields of a kind that cannot change, or can change only in some ways.
+fn immutable_fields(kind: &str) -> &'static [&'static str] {
     match kind {
         "StatefulSet" => &[
             "/spec/volumeClaimTemplates",
@@ -26,58 +26,86 @@ fn fields(kind: &str) -> &'static [&'static str] {
     }
 }
 
-/// Of several changed fields, the one with the lowest number decides what to do.
-fn ease(at: &str) -> u8 {
-    let is_size = at.ends_with("/storage");
-    match at.strip_prefix("/spec/volumeClaimTemplates") {
-        Some(_) if is_size => 2,
-        Some(rest)
-            if !rest.contains("/metadata/labels") && !rest.contains("/metadata/annotations") =>
-        {
-            0
+/// The kinds of immutable fields, from the hardest to change to the easiest. If several fields have
+/// changed, the hardest decides what the user must do.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum ImmutableFieldRank {
+    /// A field of a claim template other than its size, labels and annotations.
+    ClaimTemplate,
+    Selector,
+    ClaimTemplateSize,
+    Other,
+    ClaimSize,
+}
+
+impl ImmutableFieldRank {
+    fn for_pointer(at: &str) -> Self {
+        let is_size = at.ends_with("/storage");
+        let is_metadata = at.contains("/metadata/labels") || at.contains("/metadata/annotations");
+        let is_in_template = at.starts_with("/spec/volumeClaimTemplates");
+
+        if is_in_template && is_size {
+            Self::ClaimTemplateSize
+        } else if is_in_template && !is_metadata {
+            Self::ClaimTemplate
+        } else if at.starts_with("/spec/selector") {
+            Self::Selector
+        } else if is_size {
+            Self::ClaimSize
+        } else {
+            Self::Other
         }
-        _ if at.starts_with("/spec/selector") => 1,
-        _ => 3 + u8::from(is_size),
     }
 }
 
 impl Object {
-    /// The immutable field for which the update to `new` was refused with `reason`. `None` if the
-    /// reason is another, or if `new` is invalid in itself: then it does not help to delete the
-    /// object.
+    /// Returns the pointer to the immutable field for which the update to `new` was refused with
+    /// `reason`.
+    ///
+    /// Returns `None` if the update was refused for another reason, or if `new` is invalid in
+    /// itself. In those cases it does not help to delete the object.
     pub(crate) fn immutable_change(&self, new: &Self, reason: &str) -> Option<String> {
-        if !WORDS.iter().any(|words| reason.contains(words)) || !new.refusals().is_empty() {
+        let is_about_immutability = IMMUTABLE_MESSAGES.iter().any(|part| reason.contains(part));
+        if !is_about_immutability || !new.refusals().is_empty() {
             return None;
         }
-        let [before, after] = [self, new]
-            .map(|object| ManifestSet { objects: vec![object.clone()], ..ManifestSet::default() });
-        let amount = |value: Option<&Value>| Quantity::of(value?).ok();
-        let mut changed = before.differences(&after);
-        changed.retain(|field| {
-            fields(new.kind()).iter().any(|immutable| field.pointer.starts_with(immutable))
-        });
-        let changed = changed.into_iter().filter_map(|field| {
-            match (amount(field.before.as_ref()), amount(field.after.as_ref())) {
-                (Some(old), Some(now)) if now == old => None,
-                // No claim can be resized to less, so this is not a change of the size alone.
-                (Some(old), Some(now)) if now < old => {
-                    Some(field.pointer.trim_end_matches("/requests/storage").to_owned())
-                }
-                _ => Some(field.pointer),
-            }
-        });
-        changed.min_by_key(|at| ease(at))
+
+        let before = ManifestSet { objects: vec![self.clone()], ..ManifestSet::default() };
+        let after = ManifestSet { objects: vec![new.clone()], ..ManifestSet::default() };
+        let immutable = immutable_fields(new.kind());
+        let mut changes = before.differences(&after);
+        changes.retain(|change| immutable.iter().any(|field| change.pointer.starts_with(field)));
+
+        changes
+            .into_iter()
+            .filter_map(changed_field)
+            .min_by_key(|at| ImmutableFieldRank::for_pointer(at))
     }
 
-    /// Whether this claim names no class, and `new` differs only by naming one. A cluster accepts
-    /// that if it gave the claim that class.
+    /// Whether this claim names no StorageClass, and `new` differs only by naming one. A cluster
+    /// accepts that change if it had given the claim that class.
     pub(crate) fn only_gets_a_class(&self, new: &Self) -> bool {
-        let [mut before, mut after] = [self, new].map(|claim| claim.json["spec"].clone());
-        let [old_class, new_class] = [&mut before, &mut after]
-            .map(|spec| pointer::remove(spec, "/storageClassName").unwrap_or_default());
-        old_class.is_null()
-            && new_class.as_str().is_some_and(|class| !class.is_empty())
-            && before == after
+        let mut old_spec = self.json["spec"].clone();
+        let mut new_spec = new.json["spec"].clone();
+        let old_class = pointer::remove(&mut old_spec, "/storageClassName").unwrap_or_default();
+        let new_class = pointer::remove(&mut new_spec, "/storageClassName").unwrap_or_default();
+
+        let names_class = new_class.as_str().is_some_and(|class| !class.is_empty());
+        old_class.is_null() && names_class && old_spec == new_spec
+    }
+}
+
+/// Returns the pointer to report for a difference, or `None` if it is the same quantity in another
+/// notation.
+fn changed_field(change: Difference) -> Option<String> {
+    let quantity = |value: Option<&Value>| Quantity::of(value?).ok();
+    match (quantity(change.before.as_ref()), quantity(change.after.as_ref())) {
+        (Some(old), Some(new)) if new == old => None,
+        // A claim cannot shrink, so this is more than a change of its size.
+        (Some(old), Some(new)) if new < old => {
+            Some(change.pointer.trim_end_matches("/requests/storage").to_owned())
+        }
+        _ => Some(change.pointer),
     }
 }
 

@@ -1,5 +1,5 @@
-//! What an API server refuses about an object, in its words as well as we know them; it changes
-//! nothing. The local target asks here too.
+//! Predicts why an API server would refuse an object, with the server's own messages as far as we
+//! know them. The local target validates objects with these rules too.
 //!
 //! An object without refusals may still be refused by a real cluster (quotas, webhooks, rules not
 //! known here). The other way round is a bug: the rules follow those of Kubernetes 1.34, and
@@ -23,96 +23,118 @@ use crate::manifest::{Object, Place};
 use serde::Serialize;
 use words::Report;
 
-/// One thing for which an API server would not take an object.
+/// One reason for which an API server would refuse an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Refusal {
-    /// Where the field stands, or what is nearest to it.
+    /// The location of the field, or of its nearest parent if the field is missing.
     pub place: Place,
-    /// The field; empty for the whole object.
+    /// The JSON pointer to the field. It is empty for the whole object.
     pub pointer: String,
     /// The whole message.
     pub reason: String,
 }
 
 impl Refusal {
-    /// A field that cannot be as it is: `Deployment.apps "redis" is invalid: spec.replicas: …`.
+    /// Refuses the field at the pointer `at`, with a message such as
+    /// `Deployment.apps "redis" is invalid: spec.replicas: …`.
     #[must_use]
     #[track_caller]
     pub fn of(object: &Object, at: &str, words: &str) -> Self {
         Self::named(object, at, &pointer::dotted(&object.json, at), words)
     }
 
-    /// The same where the server names the field otherwise than by its path.
+    /// Like [`Self::of`], for a field that the server's message calls `field` instead of its path.
     #[track_caller]
-    fn named(object: &Object, at: &str, field: &str, words: &str) -> Self {
-        let (kind, group, name) = (object.kind(), object.group(), object.name());
+    fn named(object: &Object, at: &str, field: &str, message: &str) -> Self {
+        let kind = object.kind();
+        let group = object.group();
+        let name = object.name();
         let dot = if group.is_empty() { "" } else { "." };
-        let reason = format!("{kind}{dot}{group} \"{name}\" is invalid: {field}: {words}");
+        let reason = format!("{kind}{dot}{group} \"{name}\" is invalid: {field}: {message}");
+
         #[cfg(test)]
         Self::note_site(&reason);
+        Self::verbatim(object, at, reason)
+    }
+
+    /// Refuses the field at the pointer `at` with a message that is already complete.
+    fn verbatim(object: &Object, at: &str, reason: String) -> Self {
         Self { place: object.place_of(at), pointer: at.to_owned(), reason }
     }
 }
 
+/// The result of checking an object against the API server's schema.
+enum SchemaOutcome {
+    /// The kind is not built in, so its schema is not known.
+    UnknownKind,
+    /// The version is not served or a value has the wrong type, so validation stops here.
+    Undecodable(Refusal),
+    /// The object can be validated further. There is one refusal for each unknown field.
+    Decoded(Vec<Refusal>),
+}
+
 #[doc(hidden)]
 impl Object {
-    /// What the schema of an API server does not have of the object: its version, a field, or a
-    /// value of this type.
+    /// Returns the ways in which the object violates the API server's schema: a version that is not
+    /// served, a value of the wrong type, or unknown fields.
     #[must_use]
     pub fn misfits(&self) -> Vec<Refusal> {
-        self.decoded().0
+        match self.check_schema() {
+            SchemaOutcome::UnknownKind => Vec::new(),
+            SchemaOutcome::Undecodable(refusal) => vec![refusal],
+            SchemaOutcome::Decoded(refusals) => refusals,
+        }
     }
 
-    /// Everything for which an API server would refuse the object; empty for kinds that are not its
-    /// own.
+    /// Returns all reasons for which an API server would refuse the object. There are none for
+    /// kinds that are not built in.
     ///
-    /// Wrong types hide what comes after them, as they do on a server.
+    /// A value of the wrong type hides all other refusals, as it does on a real server.
     #[must_use]
     pub fn refusals(&self) -> Vec<Refusal> {
-        let (mut found, is_readable) = self.decoded();
-        if is_readable {
-            let mut report = Report::new(self);
-            metadata::check(&mut report);
-            workload::check(&mut report);
-            service::check(&mut report);
-            storage::check(&mut report);
-            policy::check(&mut report);
-            found.append(&mut report.found);
-        }
-        found
+        let mut refusals = match self.check_schema() {
+            SchemaOutcome::UnknownKind => return Vec::new(),
+            SchemaOutcome::Undecodable(refusal) => return vec![refusal],
+            SchemaOutcome::Decoded(refusals) => refusals,
+        };
+
+        let mut report = Report::new(self);
+        metadata::check(&mut report);
+        workload::check(&mut report);
+        service::check(&mut report);
+        storage::check(&mut report);
+        policy::check(&mut report);
+
+        refusals.append(&mut report.found);
+        refusals
     }
 
-    /// What does not fit the schema, and whether the rest can be judged.
-    fn decoded(&self) -> (Vec<Refusal>, bool) {
-        let refuse = |at: &str, reason: String| Refusal {
-            place: self.place_of(at),
-            pointer: at.to_owned(),
-            reason,
-        };
-        let (api_version, kind) = (self.api_version(), self.kind());
+    fn check_schema(&self) -> SchemaOutcome {
+        let api_version = self.api_version();
+        let kind = self.kind();
         let Some(decoded) = schema::decode_object(api_version, kind, &self.json) else {
-            if schema::is_served_elsewhere(api_version, kind) {
-                let reason = format!(
-                    "no matches for kind \"{kind}\" in version \"{api_version}\"; ensure CRDs are \
-                     installed first"
-                );
-                return (vec![refuse("/apiVersion", reason)], false);
+            if !schema::is_served_elsewhere(api_version, kind) {
+                return SchemaOutcome::UnknownKind;
             }
-            return (Vec::new(), false);
-        };
-        if let Some(misfit) = decoded.misfit {
-            return (
-                vec![refuse(&misfit.at, schema::unhandled(api_version, kind, &misfit))],
-                false,
+            let reason = format!(
+                "no matches for kind \"{kind}\" in version \"{api_version}\"; ensure CRDs are \
+                 installed first"
             );
-        }
-        let unknown = |at: &String| {
-            refuse(
-                at,
-                format!(".{}: field not declared in schema", pointer::dotted(&self.json, at)),
-            )
+            return SchemaOutcome::Undecodable(Refusal::verbatim(self, "/apiVersion", reason));
         };
-        (decoded.unknown.iter().map(unknown).collect(), true)
+
+        if let Some(misfit) = decoded.misfit {
+            let reason = schema::unhandled(api_version, kind, &misfit);
+            return SchemaOutcome::Undecodable(Refusal::verbatim(self, &misfit.at, reason));
+        }
+
+        let mut refusals = Vec::new();
+        for at in &decoded.unknown {
+            let field = pointer::dotted(&self.json, at);
+            let reason = format!(".{field}: field not declared in schema");
+            refusals.push(Refusal::verbatim(self, at, reason));
+        }
+        SchemaOutcome::Decoded(refusals)
     }
 }
 

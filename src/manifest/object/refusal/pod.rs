@@ -1,4 +1,4 @@
-//! The specification of a pod: volumes, and each of its containers.
+//! Validates a pod spec: its volumes, containers, DNS policy, security context and affinity.
 
 use super::{
     container,
@@ -8,100 +8,101 @@ use crate::manifest::Workload;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
+/// Volume types, each with the field that it cannot do without.
+const REQUIRED_VOLUME_FIELDS: [(&str, &str); 3] =
+    [("persistentVolumeClaim", "claimName"), ("hostPath", "path"), ("secret", "secretName")];
+
 pub(super) fn check(report: &mut Report<'_>, workload: &Workload<'_>) {
     let spec = workload.pod_spec();
-    let volumes = volumes(report, &format!("{spec}/volumes"));
-    let templates = report.object.items_at("/spec/volumeClaimTemplates");
-    let templates = templates
-        .into_iter()
-        .filter_map(|(_, template)| template.pointer("/metadata/name").and_then(Value::as_str));
-    let known: BTreeSet<&str> = volumes.into_iter().chain(templates).collect();
-    if report.at(&format!("{spec}/containers")).and_then(Value::as_array).is_none_or(Vec::is_empty)
-    {
-        report.required(&format!("{spec}/containers"), "");
-    }
-    let mut names = BTreeSet::new();
-    let (init, others): (Vec<_>, Vec<_>) = workload.containers().partition(|one| one.init);
-    for one in others.into_iter().chain(init) {
-        container::check(report, &one, &known);
-        if !one.name().is_empty() && !names.insert(one.name()) {
-            report.duplicate(&format!("{}/name", one.pointer));
+
+    // A container may mount a claim template like a volume.
+    let mut volume_names = check_volumes(report, &format!("{spec}/volumes"));
+    for (_, template) in report.object.items_at("/spec/volumeClaimTemplates") {
+        if let Some(name) = template.pointer("/metadata/name").and_then(Value::as_str) {
+            volume_names.insert(name);
         }
     }
-    report.one_of(
-        &format!("{spec}/dnsPolicy"),
-        &["ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"],
-    );
-    for id in ["runAsUser", "runAsGroup", "fsGroup"] {
-        container::user_id(report, &format!("{spec}/securityContext/{id}"));
+    check_containers(report, workload, &volume_names);
+
+    let dns_policies = ["ClusterFirst", "ClusterFirstWithHostNet", "Default", "None"];
+    report.one_of(&format!("{spec}/dnsPolicy"), &dns_policies);
+    for field in ["runAsUser", "runAsGroup", "fsGroup"] {
+        container::user_id(report, &format!("{spec}/securityContext/{field}"));
     }
-    for kind in ["podAffinity", "podAntiAffinity"] {
-        affinity(report, &format!("{spec}/affinity/{kind}"));
+    for field in ["podAffinity", "podAntiAffinity"] {
+        check_affinity(report, &format!("{spec}/affinity/{field}"));
     }
 }
 
-/// Checks volumes and gives their names.
-fn volumes<'o>(report: &mut Report<'o>, at: &str) -> Vec<&'o str> {
-    let mut names: Vec<&str> = Vec::new();
-    for (here, volume) in report.object.items_at(at) {
-        let name = format!("{here}/name");
-        report.name(&name, words::is_label, words::LABEL);
-        let text = report.text(&name).unwrap_or_default();
-        if !text.is_empty() && names.contains(&text) {
-            report.duplicate(&name);
+fn check_containers(report: &mut Report<'_>, workload: &Workload<'_>, volumes: &BTreeSet<&str>) {
+    let containers_at = format!("{}/containers", workload.pod_spec());
+    if report.has_no_items(&containers_at) {
+        report.required(&containers_at, "");
+    }
+
+    let (init_containers, main_containers): (Vec<_>, Vec<_>) =
+        workload.containers().partition(|container| container.init);
+    let mut names = BTreeSet::new();
+    for container in main_containers.into_iter().chain(init_containers) {
+        container::check(report, &container, volumes);
+        if !container.name().is_empty() && !names.insert(container.name()) {
+            report.duplicate(&format!("{}/name", container.pointer));
         }
-        names.push(text);
-        let sources: Vec<&String> = volume
-            .as_object()
-            .into_iter()
-            .flatten()
-            .filter(|(key, value)| *key != "name" && !value.is_null())
-            .map(|(key, _)| key)
-            .collect();
-        match sources.as_slice() {
-            // Without a source it becomes an emptyDir.
-            [] | [_] => {}
-            [_, second, ..] => report
-                .forbidden(&format!("{here}/{second}"), "may not specify more than 1 volume type"),
+    }
+}
+
+/// Checks the list of volumes at a pointer, and returns their names.
+fn check_volumes<'o>(report: &mut Report<'o>, volumes_at: &str) -> BTreeSet<&'o str> {
+    let mut names = BTreeSet::new();
+    for (at, volume) in report.object.items_at(volumes_at) {
+        let name_at = format!("{at}/name");
+        report.name(&name_at, words::is_label, words::LABEL);
+
+        let name = report.text(&name_at).unwrap_or_default();
+        let is_repeated = !names.insert(name);
+        if is_repeated && !name.is_empty() {
+            report.duplicate(&name_at);
         }
-        for (source, field) in
-            [("persistentVolumeClaim", "claimName"), ("hostPath", "path"), ("secret", "secretName")]
-        {
-            if volume[source].is_object() {
-                report.needed(&format!("{here}/{source}/{field}"), "");
-            }
-        }
-        for source in ["configMap", "secret", "projected", "downwardAPI"] {
-            let mode = format!("{here}/{source}/defaultMode");
-            if report
-                .at(&mode)
-                .and_then(Value::as_i64)
-                .is_some_and(|mode| !(0..=0o777).contains(&mode))
-            {
-                report
-                    .invalid(&mode, "must be a number between 0 and 0777 (octal), both inclusive");
-            }
-        }
+
+        check_volume_source(report, &at, volume);
     }
     names
 }
 
-fn affinity(report: &mut Report<'_>, at: &str) {
-    for (here, _) in
-        report.object.items_at(&format!("{at}/requiredDuringSchedulingIgnoredDuringExecution"))
-    {
-        report.needed(&format!("{here}/topologyKey"), "can not be empty");
+fn check_volume_source(report: &mut Report<'_>, at: &str, volume: &Value) {
+    // A volume without a source is valid: it becomes an emptyDir.
+    let mut sources = report.set_fields(at);
+    sources.retain(|field| *field != "name");
+    if let Some(second) = sources.get(1) {
+        report.forbidden(&format!("{at}/{second}"), "may not specify more than 1 volume type");
     }
-    for (here, term) in
-        report.object.items_at(&format!("{at}/preferredDuringSchedulingIgnoredDuringExecution"))
-    {
-        if !term
-            .get("weight")
-            .and_then(Value::as_i64)
-            .is_some_and(|weight| (1..=100).contains(&weight))
-        {
-            report.invalid(&format!("{here}/weight"), "must be in the range 1-100");
+
+    for (source, field) in REQUIRED_VOLUME_FIELDS {
+        if volume[source].is_object() {
+            report.needed(&format!("{at}/{source}/{field}"), "");
         }
-        report.needed(&format!("{here}/podAffinityTerm/topologyKey"), "can not be empty");
+    }
+
+    for source in ["configMap", "secret", "projected", "downwardAPI"] {
+        let mode_at = format!("{at}/{source}/defaultMode");
+        if report.integer(&mode_at).is_some_and(|mode| !(0..=0o777).contains(&mode)) {
+            report.invalid(&mode_at, "must be a number between 0 and 0777 (octal), both inclusive");
+        }
+    }
+}
+
+fn check_affinity(report: &mut Report<'_>, affinity_at: &str) {
+    let required_at = format!("{affinity_at}/requiredDuringSchedulingIgnoredDuringExecution");
+    for (at, _) in report.object.items_at(&required_at) {
+        report.needed(&format!("{at}/topologyKey"), "can not be empty");
+    }
+
+    let preferred_at = format!("{affinity_at}/preferredDuringSchedulingIgnoredDuringExecution");
+    for (at, term) in report.object.items_at(&preferred_at) {
+        let weight = term.get("weight").and_then(Value::as_i64);
+        if !weight.is_some_and(|weight| (1..=100).contains(&weight)) {
+            report.invalid(&format!("{at}/weight"), "must be in the range 1-100");
+        }
+        report.needed(&format!("{at}/podAffinityTerm/topologyKey"), "can not be empty");
     }
 }

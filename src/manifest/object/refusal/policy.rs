@@ -1,127 +1,147 @@
-//! Disruption budgets and network policies.
+//! Validates PodDisruptionBudgets and NetworkPolicies.
 
 use super::words::Report;
 use serde_json::Value;
 use std::net::IpAddr;
 
+const MALFORMED_CIDR: &str = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
+
 pub(super) fn check(report: &mut Report<'_>) {
     match report.object.kind() {
-        "PodDisruptionBudget" => budget(report),
-        "NetworkPolicy" => policy(report),
+        "PodDisruptionBudget" => check_disruption_budget(report),
+        "NetworkPolicy" => check_network_policy(report),
         _ => {}
     }
 }
 
-fn budget(report: &mut Report<'_>) {
-    let written =
-        |field: &str| report.at(&format!("/spec/{field}")).is_some_and(|value| !value.is_null());
-    if written("minAvailable") && written("maxUnavailable") {
+fn check_disruption_budget(report: &mut Report<'_>) {
+    let min_available = "/spec/minAvailable";
+    let max_unavailable = "/spec/maxUnavailable";
+    if report.is_set(min_available) && report.is_set(max_unavailable) {
         let spec = report.at("/spec").cloned().unwrap_or_default();
-        report.refuse(
-            "/spec",
-            format!("Invalid value: {spec}: minAvailable and maxUnavailable cannot be both set"),
-        );
+        let message =
+            format!("Invalid value: {spec}: minAvailable and maxUnavailable cannot be both set");
+        report.refuse("/spec", message);
     }
-    for field in ["minAvailable", "maxUnavailable"] {
-        let at = format!("/spec/{field}");
-        report.not_negative(&at);
-        if let Some(text) = report.text(&at) {
-            let percent = text.strip_suffix('%').and_then(|number| number.parse::<u32>().ok());
-            match percent {
-                None => report.invalid(
-                    &at,
-                    "a valid percent string must be a numeric string followed by an ending '%' \
-                     (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')",
-                ),
-                Some(percent) if percent > 100 => {
-                    report.invalid(&at, "must not be greater than 100%");
-                }
-                Some(_) => {}
-            }
-        }
+
+    for at in [min_available, max_unavailable] {
+        report.not_negative(at);
+        check_percentage(report, at);
     }
 }
 
-fn policy(report: &mut Report<'_>) {
+/// Checks that the field, if it is a string, is a percentage of at most 100.
+fn check_percentage(report: &mut Report<'_>, at: &str) {
+    let Some(text) = report.text(at) else { return };
+    let percent = text.strip_suffix('%').and_then(|number| number.parse::<u32>().ok());
+    match percent {
+        None => report.invalid(
+            at,
+            "a valid percent string must be a numeric string followed by an ending '%' \
+             (e.g. '1%',  or '93%', regex used for validation is '[0-9]+%')",
+        ),
+        Some(percent) if percent > 100 => report.invalid(at, "must not be greater than 100%"),
+        Some(_) => {}
+    }
+}
+
+fn check_network_policy(report: &mut Report<'_>) {
     for (direction, peers) in [("ingress", "from"), ("egress", "to")] {
-        for (rule, _) in report.object.items_at(&format!("/spec/{direction}")) {
-            for (here, peer) in report.object.items_at(&format!("{rule}/{peers}")) {
-                let written: Vec<&String> = peer
-                    .as_object()
-                    .into_iter()
-                    .flatten()
-                    .filter(|(_, value)| !value.is_null())
-                    .map(|(key, _)| key)
-                    .collect();
-                if written.is_empty() {
-                    report.required(&here, "must specify a peer");
-                } else if written.len() > 1 && written.iter().any(|key| *key == "ipBlock") {
-                    report.forbidden(&here, "may not specify both ipBlock and another peer");
-                } else if peer.get("ipBlock").is_some_and(|block| !block.is_null()) {
-                    block(report, &format!("{here}/ipBlock"));
-                }
+        for (rule_at, _) in report.object.items_at(&format!("/spec/{direction}")) {
+            for (peer_at, _) in report.object.items_at(&format!("{rule_at}/{peers}")) {
+                check_peer(report, &peer_at);
             }
-            for (here, port) in report.object.items_at(&format!("{rule}/ports")) {
-                report.port(&format!("{here}/port"));
-                if let Some(last) = port.get("endPort").and_then(Value::as_i64) {
-                    let why = match port.get("port") {
-                        None | Some(Value::Null) => {
-                            Some("may not be specified when `port` is not specified")
-                        }
-                        Some(Value::String(_)) => {
-                            Some("may not be specified when `port` is non-numeric")
-                        }
-                        Some(first) => first
-                            .as_i64()
-                            .filter(|first| last < *first)
-                            .map(|_| "must be greater than or equal to `port`"),
-                    };
-                    let at = format!("{here}/endPort");
-                    match why {
-                        Some(why) => report.invalid(&at, why),
-                        None => report.port(&at),
-                    }
-                }
-                report.one_of(&format!("{here}/protocol"), &["SCTP", "TCP", "UDP"]);
+            for (port_at, port) in report.object.items_at(&format!("{rule_at}/ports")) {
+                report.port(&format!("{port_at}/port"));
+                check_end_port(report, &port_at, port);
+                report.one_of(&format!("{port_at}/protocol"), &["SCTP", "TCP", "UDP"]);
             }
         }
     }
-    for (here, _) in report.object.items_at("/spec/policyTypes") {
-        report.one_of(&here, &["Egress", "Ingress"]);
+
+    for (at, _) in report.object.items_at("/spec/policyTypes") {
+        report.one_of(&at, &["Egress", "Ingress"]);
     }
 }
 
-fn block(report: &mut Report<'_>, at: &str) {
-    const NONE: &str = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
-    let cidr = format!("{at}/cidr");
-    let Some(text) = report.needed(&cidr, "") else { return };
-    let Some(whole) = range(text) else { return report.invalid(&cidr, NONE) };
-    for (here, part) in report.object.items_at(&format!("{at}/except")) {
-        match part.as_str().and_then(range) {
-            None => report.invalid(&here, NONE),
-            Some((address, bits))
-                if bits <= whole.1
-                    || first_bits(address, whole.1) != first_bits(whole.0, whole.1) =>
-            {
-                report.invalid(&here, "must be a strict subset of `cidr`");
+fn check_peer(report: &mut Report<'_>, at: &str) {
+    let fields = report.set_fields(at);
+    let has_ip_block = fields.contains(&"ipBlock");
+    if fields.is_empty() {
+        report.required(at, "must specify a peer");
+    } else if has_ip_block && fields.len() > 1 {
+        report.forbidden(at, "may not specify both ipBlock and another peer");
+    } else if has_ip_block {
+        check_ip_block(report, &format!("{at}/ipBlock"));
+    }
+}
+
+fn check_end_port(report: &mut Report<'_>, port_at: &str, port: &Value) {
+    let Some(last) = port.get("endPort").and_then(Value::as_i64) else { return };
+    let problem = match port.get("port") {
+        None | Some(Value::Null) => Some("may not be specified when `port` is not specified"),
+        Some(Value::String(_)) => Some("may not be specified when `port` is non-numeric"),
+        Some(first) if first.as_i64().is_some_and(|first| last < first) => {
+            Some("must be greater than or equal to `port`")
+        }
+        Some(_) => None,
+    };
+
+    let at = format!("{port_at}/endPort");
+    match problem {
+        Some(problem) => report.invalid(&at, problem),
+        None => report.port(&at),
+    }
+}
+
+fn check_ip_block(report: &mut Report<'_>, at: &str) {
+    let cidr_at = format!("{at}/cidr");
+    let Some(text) = report.needed(&cidr_at, "") else { return };
+    let Some(block) = CidrBlock::parse(text) else {
+        report.invalid(&cidr_at, MALFORMED_CIDR);
+        return;
+    };
+
+    for (exception_at, exception) in report.object.items_at(&format!("{at}/except")) {
+        match exception.as_str().and_then(CidrBlock::parse) {
+            None => report.invalid(&exception_at, MALFORMED_CIDR),
+            Some(exception) if !exception.is_strict_subset_of(&block) => {
+                report.invalid(&exception_at, "must be a strict subset of `cidr`");
             }
             Some(_) => {}
         }
     }
 }
 
-fn range(text: &str) -> Option<(IpAddr, u32)> {
-    let (address, bits) = text.split_once('/')?;
-    let address: IpAddr = address.parse().ok()?;
-    let most = if address.is_ipv4() { 32 } else { 128 };
-    Some((address, bits.parse().ok().filter(|bits| *bits <= most)?))
+/// A range of addresses, such as `10.9.8.0/24`.
+struct CidrBlock {
+    address: IpAddr,
+    prefix_length: u32,
 }
 
-/// What an address has in common with all of its range, and of which family it is.
-fn first_bits(address: IpAddr, bits: u32) -> (bool, u128) {
-    let left_aligned = match address {
-        IpAddr::V4(address) => u128::from(u32::from(address)) << 96,
-        IpAddr::V6(address) => u128::from(address),
-    };
-    (address.is_ipv4(), left_aligned.checked_shr(128 - bits).unwrap_or(0))
+impl CidrBlock {
+    fn parse(text: &str) -> Option<Self> {
+        let (address, prefix_length) = text.split_once('/')?;
+        let address: IpAddr = address.parse().ok()?;
+        let prefix_length: u32 = prefix_length.parse().ok()?;
+        let max_length = if address.is_ipv4() { 32 } else { 128 };
+        (prefix_length <= max_length).then_some(Self { address, prefix_length })
+    }
+
+    fn is_strict_subset_of(&self, outer: &Self) -> bool {
+        let is_same_family = self.address.is_ipv4() == outer.address.is_ipv4();
+        let is_narrower = self.prefix_length > outer.prefix_length;
+        let shares_prefix =
+            self.leading_bits(outer.prefix_length) == outer.leading_bits(outer.prefix_length);
+        is_same_family && is_narrower && shares_prefix
+    }
+
+    /// Returns the first `count` bits of the address.
+    fn leading_bits(&self, count: u32) -> u128 {
+        let left_aligned = match self.address {
+            IpAddr::V4(address) => u128::from(u32::from(address)) << (u128::BITS - u32::BITS),
+            IpAddr::V6(address) => u128::from(address),
+        };
+        left_aligned.checked_shr(u128::BITS - count).unwrap_or(0)
+    }
 }

@@ -1,9 +1,10 @@
-//! Remembers which line of the source gave each refusal, so that a test can find the rules that no
-//! real server has confirmed.
+//! Records which line of our source code produced each refusal, so that a test can find the rules
+//! that no real API server has confirmed.
 
 use super::Refusal;
 use std::{cell::RefCell, panic::Location};
 
+/// The messages of refusals, each with the source line that produced it.
 type Sites = Vec<(&'static Location<'static>, String)>;
 
 thread_local! {
@@ -11,13 +12,14 @@ thread_local! {
 }
 
 impl Refusal {
+    /// Records the message together with the caller's line.
     #[track_caller]
     pub(crate) fn note_site(reason: &str) {
         let site = Location::caller();
         SITES.with_borrow_mut(|sites| sites.push((site, reason.to_owned())));
     }
 
-    /// The refusals of this thread since the last call, each with its line.
+    /// Returns the refusals that this thread has recorded since the last call.
     pub(crate) fn take_sites() -> Sites {
         SITES.take()
     }

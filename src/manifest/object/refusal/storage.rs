@@ -1,49 +1,54 @@
-//! Claims, and the templates of claims: access modes and size.
+//! Validates the access modes and the size of PersistentVolumeClaims and claim templates.
 
 use super::words::Report;
 use crate::manifest::{Quantity, object::pointer};
-use serde_json::Value;
+
+const ACCESS_MODES: [&str; 4] =
+    ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
 
 pub(super) fn check(report: &mut Report<'_>) {
     match report.object.kind() {
-        "PersistentVolumeClaim" => claim(report, "/spec"),
+        "PersistentVolumeClaim" => check_claim(report, "/spec"),
         "StatefulSet" => {
-            for (template, _) in report.object.items_at("/spec/volumeClaimTemplates") {
-                claim(report, &format!("{template}/spec"));
+            for (template_at, _) in report.object.items_at("/spec/volumeClaimTemplates") {
+                check_claim(report, &format!("{template_at}/spec"));
             }
         }
         _ => {}
     }
 }
 
-fn claim(report: &mut Report<'_>, spec: &str) {
-    let at = format!("{spec}/accessModes");
-    let modes: Vec<(String, &Value)> = report.object.items_at(&at).collect();
-    if modes.is_empty() {
-        report.required(&at, "at least 1 access mode is required");
+fn check_claim(report: &mut Report<'_>, spec_at: &str) {
+    check_access_modes(report, &format!("{spec_at}/accessModes"));
+    check_size(report, spec_at);
+}
+
+fn check_access_modes(report: &mut Report<'_>, at: &str) {
+    if report.has_no_items(at) {
+        report.required(at, "at least 1 access mode is required");
     }
-    let named = |field: &str| pointer::dotted(&report.object.json, &format!("{spec}/{field}"));
-    let (mode_field, size_field) = (named("accessModes"), named("resources") + "[storage]");
-    for (here, mode) in modes {
-        let supported = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
-        if !mode.as_str().is_some_and(|mode| supported.contains(&mode)) {
-            let supported = supported.map(|mode| format!("\"{mode}\"")).join(", ");
-            report.refuse_as(
-                &here,
-                &mode_field,
-                format!("Unsupported value: {mode}: supported values: {supported}"),
-            );
+
+    let field = pointer::dotted(&report.object.json, at);
+    for (mode_at, mode) in report.object.items_at(at) {
+        let is_supported = mode.as_str().is_some_and(|mode| ACCESS_MODES.contains(&mode));
+        if !is_supported {
+            let supported = ACCESS_MODES.map(|mode| format!("\"{mode}\"")).join(", ");
+            let message = format!("Unsupported value: {mode}: supported values: {supported}");
+            report.refuse_as(&mode_at, &field, message);
         }
     }
-    let size = format!("{spec}/resources/requests/storage");
-    match report.at(&size).map(Quantity::of) {
-        None => report.refuse_as(&size, &size_field, "Required value"),
-        Some(Ok(amount)) if amount <= Quantity::default() => {
-            report.refuse_as(
-                &size,
-                &size_field,
-                format!("Invalid value: \"{amount}\": must be greater than zero"),
-            );
+}
+
+fn check_size(report: &mut Report<'_>, spec_at: &str) {
+    let at = format!("{spec_at}/resources/requests/storage");
+    let resources_at = pointer::join(spec_at, "resources");
+    let field = pointer::dotted(&report.object.json, &resources_at) + "[storage]";
+
+    match report.at(&at).map(Quantity::of) {
+        None => report.refuse_as(&at, &field, "Required value"),
+        Some(Ok(size)) if size <= Quantity::default() => {
+            let message = format!("Invalid value: \"{size}\": must be greater than zero");
+            report.refuse_as(&at, &field, message);
         }
         Some(_) => {}
     }

@@ -1,6 +1,8 @@
 //! Composes JSON values with places from YAML (or JSON) text; it decides nothing about Kubernetes.
 //!
-//! Why events and not serde: `docs/decisions/0001-yaml.md`.
+//! The parser's events are first built into a tree in which aliases share their value. The tree is
+//! then expanded into JSON, with the file, line and column of each field.
+//! `docs/decisions/0001-yaml.md` explains why this uses events and not serde.
 
 pub(super) mod quotes;
 
@@ -24,396 +26,435 @@ use std::{
     sync::Arc,
 };
 
-/// What a file holds: its documents (empty ones left out), and what is odd about it.
+const NO_BREAK_SPACE: char = '\u{a0}';
+
+/// The anchor ID that the parser gives to a value without an anchor.
+const NO_ANCHOR: usize = 0;
+
+const UNKNOWN_ANCHOR: &str = "a value that begins with `*` refers to an anchor, and there is none \
+                              of that name: quote it if it is meant as text";
+
+/// The non-empty documents of a file, and the warnings about it, each with its location.
 pub(in crate::manifest) type Read = (Vec<Object>, Vec<(Place, String)>);
 
-/// The first document of a text that is no manifest itself, such as a file in a ConfigMap; `None`
-/// where it is no YAML.
+/// The tool whose YAML parser is imitated.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::manifest) enum Dialect {
+    Kubernetes,
+    /// `yes` is a string, and an explicit key wins over `<<` wherever it stands. A value tagged
+    /// `!reset` or `!override` is wrapped in a map whose only key is that tag.
+    Compose,
+}
+
+/// Returns the first document of a text that is not a manifest itself, such as a file in a
+/// ConfigMap. Returns `None` if the text is not YAML.
 #[must_use]
 pub fn embedded(text: &str) -> Option<Value> {
     documents(text, &Arc::default()).into_iter().next().map(|document| document.json)
 }
 
-/// Any YAML or JSON file of one document, with its lines. `yes` is a word.
+/// Reads any YAML or JSON file with exactly one document, or returns `None`. `yes` is a string.
 pub(crate) fn only_document(text: &str, file: &Arc<PathBuf>) -> Option<Object> {
-    let mut documents = read_as(Dialect::Compose, text, file).ok()?.0;
-    documents.pop().filter(|_| documents.is_empty())
+    let (mut documents, _) = read_as(Dialect::Compose, text, file).ok()?;
+    if documents.len() == 1 { documents.pop() } else { None }
 }
 
-/// The documents of a text that is no manifest itself; none where it is no YAML.
+/// Returns the documents of a text that is not a manifest itself, or none if it is not YAML.
 pub(in crate::manifest) fn documents(text: &str, file: &Arc<PathBuf>) -> Vec<Object> {
     read(text, file).map(|(documents, _)| documents).unwrap_or_default()
 }
 
-/// Reads all documents of a file.
+/// Reads all documents of a file as kubectl does.
 ///
 /// # Errors
-/// The place and the reason where the text is not YAML or goes beyond a limit.
+/// Fails if the text is not YAML or exceeds a limit.
 pub(in crate::manifest) fn read(text: &str, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
     read_as(Dialect::Kubernetes, text, file)
 }
 
-/// Whose parser is followed.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::manifest) enum Dialect {
-    Kubernetes,
-    /// `yes` is a word, and a key wins over `<<` wherever it stands. A value tagged `!reset` or
-    /// `!override` is put below that key.
-    Compose,
-}
-
-/// The same for a dialect. A no-break space is an error where a space would give other documents.
+/// Reads all documents of a file in a dialect. A no-break space is an error if an ordinary space in
+/// its position would give other documents.
 pub(in crate::manifest) fn read_as(
     dialect: Dialect,
     text: &str,
     file: &Arc<PathBuf>,
 ) -> Result<Read, YamlError> {
-    const NO_BREAK: char = '\u{a0}';
-    let read = compose(dialect, text, file);
-    if !text.contains(NO_BREAK) {
-        return read;
+    let as_written = compose(dialect, text, file);
+    if !text.contains(NO_BREAK_SPACE) {
+        return as_written;
     }
-    let content = |(documents, _): &Read| {
-        documents
-            .iter()
-            .map(|document| document.json.to_string().replace(NO_BREAK, " "))
-            .collect::<Vec<_>>()
+
+    let Ok((with_spaces, _)) = compose(dialect, &text.replace(NO_BREAK_SPACE, " "), file) else {
+        return as_written;
     };
-    match compose(dialect, &text.replace(NO_BREAK, " "), file) {
-        Ok(meant) if read.as_ref().ok().map(content) != Some(content(&meant)) => {
-            let lines = || text.lines().zip(1..).filter(|(line, _)| line.contains(NO_BREAK));
-            let is_syntax = |line: &str| {
-                line.trim_matches(' ') != line.trim()
-                    || line.contains(":\u{a0}")
-                    || line.contains("-\u{a0}")
-            };
-            let (line, number) = lines()
-                .min_by_key(|(line, _)| (line.trim().starts_with('#'), !is_syntax(line)))
-                .unwrap_or_default();
-            let mark = Mark {
-                line: number,
-                column: line.chars().take_while(|letter| *letter != NO_BREAK).count() as u64 + 1,
-            };
-            Err(YamlError {
-                place: mark.place(file),
-                words: "this is a no-break space (U+00A0), which YAML takes for a letter: use a \
-                        space"
-                    .into(),
-            })
-        }
-        _ => read,
+    if let Ok((documents, _)) = &as_written
+        && json_with_plain_spaces(documents) == json_with_plain_spaces(&with_spaces)
+    {
+        return as_written;
     }
+
+    let message = "this is a no-break space (U+00A0), which YAML takes for a letter: use a space";
+    Err(YamlError { place: locate_no_break_space(text).place(file), words: message.into() })
 }
 
+fn json_with_plain_spaces(documents: &[Object]) -> Vec<String> {
+    documents
+        .iter()
+        .map(|document| document.json.to_string().replace(NO_BREAK_SPACE, " "))
+        .collect()
+}
+
+/// Returns the position of the no-break space that most likely changes the meaning. It prefers
+/// lines that are not comments, and among those the ones where YAML's syntax expects a space.
+fn locate_no_break_space(text: &str) -> Mark {
+    let (line, number) = text
+        .lines()
+        .zip(1_u64..)
+        .filter(|(line, _)| line.contains(NO_BREAK_SPACE))
+        .min_by_key(|(line, _)| (line.trim().starts_with('#'), !has_no_break_in_syntax(line)))
+        .unwrap_or_default();
+
+    let letters_before = line.chars().take_while(|letter| *letter != NO_BREAK_SPACE).count();
+    Mark { line: number, column: letters_before as u64 + 1 }
+}
+
+/// Whether a no-break space is at either end of the line, or follows a colon or a dash.
+fn has_no_break_in_syntax(line: &str) -> bool {
+    let is_at_either_end = line.trim_matches(' ') != line.trim();
+    is_at_either_end || line.contains(":\u{a0}") || line.contains("-\u{a0}")
+}
+
+/// Reads the text, and works around what kubectl accepts but our parser does not.
 fn compose(dialect: Dialect, text: &str, file: &Arc<PathBuf>) -> Result<Read, YamlError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    // Tabs are white space in JSON but may not indent YAML; inside JSON's strings they are not
-    // allowed anyway.
-    let untabbed = (text.trim_start().starts_with('{') && text.contains('\t'))
-        .then(|| text.replace('\t', " "));
-    let text = untabbed.as_deref().unwrap_or(text);
-    compose_with(dialect, text, &BTreeMap::new(), file).or_else(|error| {
-        let blanked = Blanked::of(text).ok_or(error)?;
-        compose_with(dialect, &blanked.text, &blanked.values, file)
+
+    // Tabs are white space in JSON but may not indent YAML. Replacing them changes no value,
+    // because JSON does not allow them inside strings.
+    let is_json_with_tabs = text.trim_start().starts_with('{') && text.contains('\t');
+    let text: Cow<'_, str> =
+        if is_json_with_tabs { text.replace('\t', " ").into() } else { text.into() };
+
+    compose_documents(dialect, &text, &BTreeMap::new(), file).or_else(|error| {
+        let blanked = Blanked::of(&text).ok_or(error)?;
+        compose_documents(dialect, &blanked.text, &blanked.values, file)
     })
 }
 
-/// `blanked` has the values that were taken out of the text, by their offset.
-fn compose_with(
+/// `blanked_values` has the quoted values that [`Blanked`] took out of the text, by their offset.
+fn compose_documents(
     dialect: Dialect,
     text: &str,
-    blanked: &BTreeMap<usize, String>,
+    blanked_values: &BTreeMap<usize, String>,
     file: &Arc<PathBuf>,
 ) -> Result<Read, YamlError> {
     let mut options = granit_parser::Options::default();
     options.set_emit_comments(false);
-    let mut composer = Composer {
-        dialect,
-        file,
-        text,
-        stack: Vec::new(),
-        anchors: HashMap::new(),
-        remarks: Vec::new(),
-        guard: Guard::default(),
-        root: None,
-    };
+
+    let mut composer = Composer::new(dialect, text, file);
+    let expansion_guard = Guard::default();
     let mut documents = Vec::new();
-    let expanded = Guard::default();
-    let mut began = Mark::default();
+    let mut document_start = Mark::default();
+
     for next in Parser::new_from_str_with_options(text, options) {
-        let (event, span) = next.map_err(|error| composer.refused(&error))?;
+        let (event, span) = next.map_err(|error| composer.explain_parser_error(&error))?;
         match event {
             Event::DocumentStart(..) => {
-                began = Mark::of(&span.start);
+                document_start = Mark::of(&span.start);
                 composer.anchors.clear();
             }
             Event::DocumentEnd => {
-                if let Some(root) = composer.root.take() {
-                    let place = Place {
-                        file: file.clone(),
-                        line: root.mark.line.max(began.line),
-                        column: root.mark.column.max(1),
-                    };
-                    let mut places = Vec::new();
-                    let json = root.to_json(&expanded, &mut places, file)?;
-                    if !json.is_null() {
-                        documents.push(Object {
-                            json,
-                            places: places.into_iter().collect(),
-                            place,
-                        });
-                    }
+                let Some(root) = composer.root.take() else { continue };
+                let document = expand_document(&root, document_start, &expansion_guard, file)?;
+                if !document.json.is_null() {
+                    documents.push(document);
                 }
             }
-            Event::Scalar(
-                written,
-                style @ (ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted),
-                anchor,
-                tag,
-            ) => {
-                let value = span.start.byte_offset().and_then(|offset| blanked.get(&offset));
-                let value = value.map_or(written, |value| Cow::Owned(value.clone()));
-                composer.take(Event::Scalar(value, style, anchor, tag), &span)?;
+            Event::Scalar(mut value, style, anchor, tag) => {
+                if matches!(style, ScalarStyle::SingleQuoted | ScalarStyle::DoubleQuoted)
+                    && let Some(offset) = span.start.byte_offset()
+                    && let Some(original) = blanked_values.get(&offset)
+                {
+                    value = Cow::Owned(original.clone());
+                }
+                composer.add_scalar(value, style, anchor, tag.as_deref(), &span)?;
             }
-            event => composer.take(event, &span)?,
+            event => composer.handle_structure(&event, Mark::of(&span.start))?,
         }
     }
     Ok((documents, composer.remarks))
 }
 
-const UNKNOWN_ANCHOR: &str = "a value that begins with `*` refers to an anchor, and there is none \
-                              of that name: quote it if it is meant as text";
+/// Expands the tree of a document into JSON, with the place of each field.
+fn expand_document(
+    root: &Node<'_>,
+    document_start: Mark,
+    guard: &Guard,
+    file: &Arc<PathBuf>,
+) -> Result<Object, YamlError> {
+    let place = Place {
+        file: file.clone(),
+        line: root.mark.line.max(document_start.line),
+        column: root.mark.column.max(1),
+    };
 
-struct Frame<'t> {
+    let mut places = Vec::new();
+    let json = root.to_json(guard, &mut places, file)?;
+    Ok(Object { json, places: places.into_iter().collect(), place })
+}
+
+/// A map or list that has begun and not yet ended.
+struct OpenCollection<'t> {
     mark: Mark,
-    /// The key below which it is put.
-    tag: Option<Cow<'t, str>>,
+    /// Compose's `!reset` or `!override`, if the collection has such a tag.
+    compose_tag: Option<Cow<'t, str>>,
     anchor: usize,
-    open: Open<'t>,
+    content: CollectionContent<'t>,
 }
 
-enum Open<'t> {
+enum CollectionContent<'t> {
     List(Vec<Rc<Node<'t>>>),
-    Map(Vec<Entry<'t>>, Option<Key<'t>>),
+    Map {
+        entries: Vec<Entry<'t>>,
+        /// The key that still waits for its value.
+        pending_key: Option<Key<'t>>,
+    },
 }
 
+/// Builds the tree of a document from the parser's events.
 struct Composer<'t> {
     dialect: Dialect,
     file: &'t Arc<PathBuf>,
     text: &'t str,
-    stack: Vec<Frame<'t>>,
+    /// The open collections, outermost first.
+    stack: Vec<OpenCollection<'t>>,
+    /// The anchored values of the current document, by anchor ID.
     anchors: HashMap<usize, Rc<Node<'t>>>,
     remarks: Vec<(Place, String)>,
     guard: Guard,
+    /// The tree of the current document, once it is complete.
     root: Option<Rc<Node<'t>>>,
 }
 
 impl<'t> Composer<'t> {
-    /// The parser's error, placed where the reader must look.
-    fn refused(&self, error: &ScanError) -> YamlError {
-        if let Some(quote) = quotes::opening(self.text, error) {
-            return self.fails(
-                Mark::of(&quote),
-                "this quote is not closed, or the quoted text is invalid",
-            );
+    fn new(dialect: Dialect, text: &'t str, file: &'t Arc<PathBuf>) -> Self {
+        Self {
+            dialect,
+            file,
+            text,
+            stack: Vec::new(),
+            anchors: HashMap::new(),
+            remarks: Vec::new(),
+            guard: Guard::default(),
+            root: None,
         }
+    }
+
+    /// Rewords an error of the parser, and moves it to the position that the user must change.
+    fn explain_parser_error(&self, error: &ScanError) -> YamlError {
+        if let Some(quote) = quotes::opening(self.text, error) {
+            let message = "this quote is not closed, or the quoted text is invalid";
+            return self.error_at(Mark::of(&quote), message);
+        }
+
         let mark = Mark::of(error.marker());
-        let words = match error.kind() {
+        match error.kind() {
             ErrorKind::TabNotAllowed
             | ErrorKind::TabInBlockIndentation
             | ErrorKind::TabAtBlockScalarStart
             | ErrorKind::TabInIndentation
             | ErrorKind::TabInPlainScalar => {
                 // The parser names the line on which the value before the tab begins.
-                let lines = (mark.line..).zip(
-                    self.text
-                        .lines()
-                        .skip(usize::try_from(mark.line.max(1) - 1).unwrap_or(usize::MAX)),
-                );
-                let indents =
-                    lines.map(|(line, text)| (line, &text[..text.len() - text.trim_start().len()]));
-                let tab = indents
-                    .filter_map(|(line, indent)| {
-                        Some(Mark { line, column: indent.find('\t')? as u64 + 1 })
-                    })
-                    .next();
-                return self.fails(
-                    tab.unwrap_or(mark),
-                    "this line is indented by a tab, which YAML does not allow: use spaces",
-                );
+                let tab = find_indenting_tab(self.text, mark.line).unwrap_or(mark);
+                let message =
+                    "this line is indented by a tab, which YAML does not allow: use spaces";
+                self.error_at(tab, message)
             }
-            // Not its name: a password that begins with `*` is taken for one.
-            ErrorKind::UnknownAnchor => UNKNOWN_ANCHOR.to_owned(),
-            _ => error.info(),
-        };
-        self.fails(mark, words)
-    }
-
-    fn fails(&self, mark: Mark, words: impl Into<String>) -> YamlError {
-        let mut words = words.into();
-        let line = usize::try_from(mark.line.max(1) - 1)
-            .ok()
-            .and_then(|line| self.text.lines().nth(line))
-            .unwrap_or_default();
-        if line.contains("{{")
-            || line.contains("{%")
-            || line.trim_start().starts_with('%')
-            || self.text.lines().take(3).any(|line| line.trim_start().starts_with("{{"))
-        {
-            words.push_str(TEMPLATE);
+            // The anchor's name is left out: it may be a password that begins with `*`.
+            ErrorKind::UnknownAnchor => self.error_at(mark, UNKNOWN_ANCHOR),
+            _ => self.error_at(mark, error.info()),
         }
-        YamlError { place: mark.place(self.file), words }
     }
 
-    fn take(&mut self, event: Event<'t>, span: &Span) -> Result<(), YamlError> {
-        let mark = Mark::of(&span.start);
+    /// Creates an error, with an added hint if the text seems to be a template.
+    fn error_at(&self, mark: Mark, message: impl Into<String>) -> YamlError {
+        let mut message = message.into();
+        if looks_like_template(self.text, mark.line) {
+            message.push_str(TEMPLATE);
+        }
+        YamlError { place: mark.place(self.file), words: message }
+    }
+
+    /// Handles the start or end of a collection, or an alias.
+    fn handle_structure(&mut self, event: &Event<'_>, mark: Mark) -> Result<(), YamlError> {
         match event {
-            Event::Scalar(text, style, anchor, tag) => {
-                let mark = if matches!(style, ScalarStyle::Literal | ScalarStyle::Folded) {
-                    self.header_of(span)
-                } else {
-                    mark
-                };
-                if self.wants_key() {
-                    let key = self.key(text, style, tag.as_deref(), mark)?;
-                    if anchor != 0 {
-                        self.anchors.insert(
-                            anchor,
-                            Rc::new(Node {
-                                mark,
-                                depth: 0,
-                                weight: 1,
-                                kind: Kind::Text(key.text.clone()),
-                            }),
-                        );
-                    }
-                    return self.take_key(key);
-                }
-                let kind = self.scalar(text, style, tag.as_deref(), mark)?;
-                self.add(
-                    Node { mark, depth: 0, weight: 1, kind },
-                    anchor,
-                    self.merge_tag(tag.as_deref()),
-                )
+            Event::SequenceStart(_, anchor, tag) => {
+                let content = CollectionContent::List(Vec::new());
+                self.open_collection(content, mark, *anchor, tag.as_deref())
             }
-            Event::SequenceStart(_, anchor, tag) => self.open(Frame {
-                mark,
-                tag: self.merge_tag(tag.as_deref()),
-                anchor,
-                open: Open::List(Vec::new()),
-            }),
-            Event::MappingStart(_, anchor, tag) => self.open(Frame {
-                mark,
-                tag: self.merge_tag(tag.as_deref()),
-                anchor,
-                open: Open::Map(Vec::new(), None),
-            }),
-            Event::SequenceEnd | Event::MappingEnd => self.close(),
-            Event::Alias(id) => {
-                let Some(node) = self.anchors.get(&id).cloned() else {
-                    return Err(
-                        self.fails(mark, "an alias stands inside the value that it refers to")
-                    );
-                };
-                if self.wants_key() {
-                    return match &node.kind {
-                        Kind::Text(text) => {
-                            self.take_key(Key { text: text.clone(), mark, merge: false })
-                        }
-                        _ => Err(self.fails(mark, "a key must be a string")),
-                    };
-                }
-                self.attach(node, mark)
+            Event::MappingStart(_, anchor, tag) => {
+                let content = CollectionContent::Map { entries: Vec::new(), pending_key: None };
+                self.open_collection(content, mark, *anchor, tag.as_deref())
             }
-            Event::UnresolvedAlias(_) => Err(self.fails(mark, UNKNOWN_ANCHOR)),
+            Event::SequenceEnd | Event::MappingEnd => self.close_collection(),
+            Event::Alias(anchor) => self.add_alias(*anchor, mark),
+            Event::UnresolvedAlias(_) => Err(self.error_at(mark, UNKNOWN_ANCHOR)),
             _ => Ok(()),
         }
     }
 
-    /// A block scalar's event stands on its content; its `|` or `>` ends the first line above that
-    /// is not blank.
-    fn header_of(&self, span: &Span) -> Mark {
-        let mark = Mark::of(&span.start);
-        let before =
-            span.start.byte_offset().and_then(|offset| self.text.get(..offset)).unwrap_or_default();
-        let above =
-            before.rsplit('\n').skip(1).zip(1_u64..).find(|(line, _)| !line.trim().is_empty());
-        let Some((line, up)) = above else { return mark };
-        let bare = line.split(" #").next().unwrap_or_default().trim_end();
-        let header = bare.trim_end_matches(|c: char| c.is_ascii_digit() || matches!(c, '+' | '-'));
-        if !header.ends_with(['|', '>']) {
-            return mark;
-        }
-        Mark { line: mark.line.saturating_sub(up), column: header.chars().count() as u64 }
-    }
+    /// Adds a scalar, as a key if a map expects one, and otherwise as a value.
+    fn add_scalar(
+        &mut self,
+        text: Cow<'t, str>,
+        style: ScalarStyle,
+        anchor: usize,
+        tag: Option<&Tag>,
+        span: &Span,
+    ) -> Result<(), YamlError> {
+        let is_block = matches!(style, ScalarStyle::Literal | ScalarStyle::Folded);
+        let mark = if is_block { self.block_header(span) } else { Mark::of(&span.start) };
 
-    fn wants_key(&self) -> bool {
-        matches!(self.stack.last(), Some(Frame { open: Open::Map(_, None), .. }))
-    }
+        if !self.expects_key() {
+            let kind = self.resolve_scalar(text, style, tag, mark)?;
+            let compose_tag = self.compose_tag(tag);
+            return self.add_node(leaf(kind, mark), anchor, compose_tag);
+        }
 
-    fn open(&mut self, frame: Frame<'t>) -> Result<(), YamlError> {
-        if self.wants_key() {
-            return Err(self.fails(frame.mark, "a key must be a string, not a map or a list"));
+        let key = self.resolve_key(text, style, tag, mark)?;
+        if anchor != NO_ANCHOR {
+            self.anchors.insert(anchor, Rc::new(leaf(Kind::Text(key.text.clone()), mark)));
         }
-        if self.stack.len() >= MAX_DEPTH {
-            return Err(self.fails(frame.mark, format!("nested more than {MAX_DEPTH} levels deep")));
-        }
-        self.stack.push(frame);
+        self.set_pending_key(key);
         Ok(())
     }
 
-    fn close(&mut self) -> Result<(), YamlError> {
-        let Some(Frame { mark, tag, anchor, open }) = self.stack.pop() else { return Ok(()) };
-        let kind = match open {
-            Open::List(items) => Kind::List(items),
-            Open::Map(entries, _) => Kind::Map(self.merge(entries)?),
+    fn add_alias(&mut self, anchor: usize, mark: Mark) -> Result<(), YamlError> {
+        let Some(node) = self.anchors.get(&anchor).cloned() else {
+            return Err(self.error_at(mark, "an alias stands inside the value that it refers to"));
         };
-        let below = kind.children().map(|child| child.depth).max().unwrap_or(0);
-        if below >= MAX_DEPTH {
-            return Err(self.fails(
-                mark,
-                format!("nested more than {MAX_DEPTH} levels deep, aliases followed"),
-            ));
+        if !self.expects_key() {
+            return self.attach(node, mark);
         }
-        let weight =
-            kind.children().fold(1_usize, |weight, child| weight.saturating_add(child.weight));
-        self.add(Node { mark, depth: below + 1, weight, kind }, anchor, tag)
+
+        let Kind::Text(text) = &node.kind else {
+            return Err(self.error_at(mark, "a key must be a string"));
+        };
+        self.set_pending_key(Key { text: text.clone(), mark, merge: false });
+        Ok(())
     }
 
-    fn merge_tag(&self, tag: Option<&Tag>) -> Option<Cow<'t, str>> {
-        let name = tag?.suffix_in_namespace("!").filter(|_| self.dialect == Dialect::Compose)?;
-        ["reset", "override"].contains(&&*name).then(|| format!("!{name}").into())
+    /// Returns the position of a block scalar's `|` or `>`.
+    ///
+    /// The parser's event points at the content. The header ends the nearest line above it that is
+    /// not blank.
+    fn block_header(&self, span: &Span) -> Mark {
+        let content = Mark::of(&span.start);
+        let before =
+            span.start.byte_offset().and_then(|offset| self.text.get(..offset)).unwrap_or_default();
+        let mut lines_above = before.rsplit('\n').skip(1).zip(1_u64..);
+        let Some((line, distance)) = lines_above.find(|(line, _)| !line.trim().is_empty()) else {
+            return content;
+        };
+
+        // The `|` or `>` may be followed by indicators such as `2-`, and by a comment.
+        let without_comment = line.split(" #").next().unwrap_or_default().trim_end();
+        let header = without_comment.trim_end_matches(|letter: char| {
+            letter.is_ascii_digit() || matches!(letter, '+' | '-')
+        });
+        if !header.ends_with(['|', '>']) {
+            return content;
+        }
+        Mark { line: content.line.saturating_sub(distance), column: header.chars().count() as u64 }
     }
 
-    fn add(
+    /// Whether the innermost open collection is a map whose next item is a key.
+    fn expects_key(&self) -> bool {
+        let content = self.stack.last().map(|collection| &collection.content);
+        matches!(content, Some(CollectionContent::Map { pending_key: None, .. }))
+    }
+
+    fn set_pending_key(&mut self, key: Key<'t>) {
+        let content = self.stack.last_mut().map(|collection| &mut collection.content);
+        if let Some(CollectionContent::Map { pending_key, .. }) = content {
+            *pending_key = Some(key);
+        }
+    }
+
+    fn open_collection(
+        &mut self,
+        content: CollectionContent<'t>,
+        mark: Mark,
+        anchor: usize,
+        tag: Option<&Tag>,
+    ) -> Result<(), YamlError> {
+        if self.expects_key() {
+            return Err(self.error_at(mark, "a key must be a string, not a map or a list"));
+        }
+        if self.stack.len() >= MAX_DEPTH {
+            return Err(self.error_at(mark, format!("nested more than {MAX_DEPTH} levels deep")));
+        }
+
+        let compose_tag = self.compose_tag(tag);
+        self.stack.push(OpenCollection { mark, compose_tag, anchor, content });
+        Ok(())
+    }
+
+    fn close_collection(&mut self) -> Result<(), YamlError> {
+        let Some(OpenCollection { mark, compose_tag, anchor, content }) = self.stack.pop() else {
+            return Ok(());
+        };
+        let kind = match content {
+            CollectionContent::List(items) => Kind::List(items),
+            CollectionContent::Map { entries, .. } => Kind::Map(self.merge_entries(entries)?),
+        };
+
+        let child_depth = kind.children().map(|child| child.depth).max().unwrap_or(0);
+        if child_depth >= MAX_DEPTH {
+            let message = format!("nested more than {MAX_DEPTH} levels deep, aliases followed");
+            return Err(self.error_at(mark, message));
+        }
+
+        let weight = kind.children().map(|child| child.weight).fold(1, usize::saturating_add);
+        self.add_node(Node { mark, depth: child_depth + 1, weight, kind }, anchor, compose_tag)
+    }
+
+    /// Returns `!reset` or `!override` if this is a Compose file and the tag is one of them.
+    fn compose_tag(&self, tag: Option<&Tag>) -> Option<Cow<'t, str>> {
+        if self.dialect != Dialect::Compose {
+            return None;
+        }
+        let name = tag?.suffix_in_namespace("!")?;
+        matches!(&*name, "reset" | "override").then(|| format!("!{name}").into())
+    }
+
+    /// Wraps a finished node in its Compose tag, registers its anchor, and attaches it.
+    fn add_node(
         &mut self,
         node: Node<'t>,
         anchor: usize,
-        tag: Option<Cow<'t, str>>,
+        compose_tag: Option<Cow<'t, str>>,
     ) -> Result<(), YamlError> {
         let Node { mark, depth, weight, .. } = node;
         let mut node = Rc::new(node);
-        if let Some(text) = tag {
-            node = Rc::new(Node {
-                mark,
-                depth: depth + 1,
-                weight,
-                kind: Kind::Map(vec![(Key { text, mark, merge: false }, node)]),
-            });
+        if let Some(text) = compose_tag {
+            let kind = Kind::Map(vec![(Key { text, mark, merge: false }, node)]);
+            node = Rc::new(Node { mark, depth: depth + 1, weight, kind });
         }
-        if anchor != 0 {
+
+        if anchor != NO_ANCHOR {
             self.anchors.insert(anchor, node.clone());
         }
         self.attach(node, mark)
     }
 
+    /// Adds a value to the innermost open collection, or makes it the root if none is open.
     fn attach(&mut self, node: Rc<Node<'t>>, mark: Mark) -> Result<(), YamlError> {
-        self.guard.spend(Cost::Values, 1).map_err(|refused| too_much(refused, mark, self.file))?;
-        match self.stack.last_mut() {
+        self.spend_values(1, mark)?;
+        match self.stack.last_mut().map(|collection| &mut collection.content) {
             None => self.root = Some(node),
-            Some(Frame { open: Open::List(items), .. }) => items.push(node),
-            Some(Frame { open: Open::Map(entries, pending), .. }) => {
-                if let Some(key) = pending.take() {
+            Some(CollectionContent::List(items)) => items.push(node),
+            Some(CollectionContent::Map { entries, pending_key }) => {
+                if let Some(key) = pending_key.take() {
                     entries.push((key, node));
                 }
             }
@@ -421,104 +462,102 @@ impl<'t> Composer<'t> {
         Ok(())
     }
 
-    fn take_key(&mut self, key: Key<'t>) -> Result<(), YamlError> {
-        if let Some(Frame { open: Open::Map(_, pending), .. }) = self.stack.last_mut() {
-            *pending = Some(key);
+    fn spend_values(&self, count: usize, mark: Mark) -> Result<(), YamlError> {
+        self.guard.spend(Cost::Values, count).map_err(|refused| too_much(refused, mark, self.file))
+    }
+
+    /// Resolves `<<` and duplicate keys in the order of the text. As in kubectl's parser, a later
+    /// entry overwrites an earlier one.
+    fn merge_entries(&mut self, mut entries: Vec<Entry<'t>>) -> Result<Vec<Entry<'t>>, YamlError> {
+        if self.dialect == Dialect::Compose {
+            // `<<` goes first, so that explicit keys overwrite what it brings.
+            entries.sort_by_key(|(key, _)| !key.merge);
+        }
+
+        let has_merge_key = entries.iter().any(|(key, _)| key.merge);
+        let has_duplicates = self.warn_about_duplicates(&entries);
+        if !has_merge_key && !has_duplicates {
+            return Ok(entries);
+        }
+
+        let mut merged = MergedEntries::default();
+        for (key, value) in entries {
+            if key.merge {
+                self.merge_maps(&mut merged, &value, key.mark)?;
+            } else {
+                merged.insert(key, value);
+            }
+        }
+        Ok(merged.entries)
+    }
+
+    /// Adds a warning for each repeated key other than `<<`, and returns whether there was one.
+    fn warn_about_duplicates(&mut self, entries: &[Entry<'t>]) -> bool {
+        // Most maps are small and have no duplicates, and this check allocates nothing.
+        if entries.len() <= FEW_KEYS && has_distinct_keys(entries) {
+            return false;
+        }
+
+        let mut value_marks: BTreeMap<&str, Mark> = BTreeMap::new();
+        let mut has_duplicates = false;
+        for (key, value) in entries.iter().filter(|(key, _)| !key.merge) {
+            let Some(earlier) = value_marks.insert(&key.text, value.mark) else { continue };
+            has_duplicates = true;
+
+            let ignored = earlier.place(self.file);
+            let message = format!(
+                "\"{}\" is given twice: this value counts, the one at {ignored} is ignored",
+                key.text
+            );
+            self.remarks.push((key.mark.place(self.file), message));
+        }
+        has_duplicates
+    }
+
+    /// Copies the entries of the value of a `<<` key, which is a map or a list of maps.
+    fn merge_maps(
+        &self,
+        merged: &mut MergedEntries<'t>,
+        value: &Node<'t>,
+        key_mark: Mark,
+    ) -> Result<(), YamlError> {
+        let Some(maps) = maps_to_merge(value) else {
+            let message = "map merge requires map or sequence of maps as the value";
+            return Err(self.error_at(key_mark, message));
+        };
+
+        // The first of several maps has precedence, so it is inserted last.
+        for entries in maps.into_iter().rev() {
+            self.spend_values(entries.len(), key_mark)?;
+            for (key, value) in entries {
+                merged.insert(key.clone(), value.clone());
+            }
         }
         Ok(())
     }
 
-    /// Resolves `<<` and keys given twice in the order of the text: as kubectl's parser has it,
-    /// what comes later overwrites what stands before it.
-    fn merge(&mut self, mut entries: Vec<Entry<'t>>) -> Result<Vec<Entry<'t>>, YamlError> {
-        if self.dialect == Dialect::Compose {
-            entries.sort_by_key(|(key, _)| !key.merge);
-        }
-        let is_new = |(index, (key, _)): (usize, &Entry<'t>)| {
-            !key.merge && entries[..index].iter().all(|(other, _)| other.text != key.text)
-        };
-        if entries.len() <= FEW_KEYS && entries.iter().enumerate().all(is_new) {
-            return Ok(entries);
-        }
-        let mut seen: BTreeMap<&str, Mark> = BTreeMap::new();
-        let mut overwrites = false;
-        for (key, value) in &entries {
-            if key.merge {
-                overwrites = true;
-            } else if let Some(first) = seen.insert(&key.text, value.mark) {
-                overwrites = true;
-                let ignored = first.place(self.file);
-                let words = format!(
-                    "\"{}\" is given twice: this value counts, the one at {ignored} is ignored",
-                    key.text
-                );
-                self.remarks.push((key.mark.place(self.file), words));
-            }
-        }
-        if !overwrites {
-            return Ok(entries);
-        }
-        let mut merged: Vec<Entry<'t>> = Vec::new();
-        let mut at: HashMap<Cow<'t, str>, usize> = HashMap::new();
-        for (key, value) in entries {
-            let sources: Vec<Rc<Node<'t>>> = match (&value.kind, key.merge) {
-                (_, false) => Vec::new(),
-                (Kind::Map(_), true) => vec![value.clone()],
-                // The first of several has precedence.
-                (Kind::List(items), true)
-                    if items.iter().all(|item| matches!(item.kind, Kind::Map(_))) =>
-                {
-                    items.iter().rev().cloned().collect()
-                }
-                _ => {
-                    return Err(self.fails(
-                        key.mark,
-                        "map merge requires map or sequence of maps as the value",
-                    ));
-                }
-            };
-            let mut put = |key: Key<'t>, value: Rc<Node<'t>>| match at.get(&key.text) {
-                Some(&index) => merged[index] = (key, value),
-                None => {
-                    at.insert(key.text.clone(), merged.len());
-                    merged.push((key, value));
-                }
-            };
-            if !key.merge {
-                put(key, value);
-                continue;
-            }
-            for source in sources {
-                let Kind::Map(from) = &source.kind else { continue };
-                self.guard
-                    .spend(Cost::Values, from.len())
-                    .map_err(|refused| too_much(refused, key.mark, self.file))?;
-                for (key, value) in from {
-                    put(key.clone(), value.clone());
-                }
-            }
-        }
-        Ok(merged)
-    }
-
-    fn key(
+    /// Turns a scalar into a key. Numbers and booleans become strings.
+    fn resolve_key(
         &mut self,
         text: Cow<'t, str>,
         style: ScalarStyle,
         tag: Option<&Tag>,
         mark: Mark,
     ) -> Result<Key<'t>, YamlError> {
-        let merge = style == ScalarStyle::Plain && tag.is_none() && text == "<<";
-        let text = match self.scalar(text, style, tag, mark)? {
+        let is_merge_key = style == ScalarStyle::Plain && tag.is_none() && text == "<<";
+        let text = match self.resolve_scalar(text, style, tag, mark)? {
             Kind::Text(text) => text,
-            Kind::Scalar(Value::Null) => return Err(self.fails(mark, "a key must not be null")),
+            Kind::Scalar(Value::Null) => return Err(self.error_at(mark, "a key must not be null")),
             Kind::Scalar(value) => value.to_string().into(),
-            Kind::List(_) | Kind::Map(_) => return Err(self.fails(mark, "a key must be a string")),
+            Kind::List(_) | Kind::Map(_) => {
+                return Err(self.error_at(mark, "a key must be a string"));
+            }
         };
-        Ok(Key { text, mark, merge })
+        Ok(Key { text, mark, merge: is_merge_key })
     }
 
-    fn scalar(
+    /// Decides the type of a scalar. One that is clearly a string is not copied.
+    fn resolve_scalar(
         &mut self,
         text: Cow<'t, str>,
         style: ScalarStyle,
@@ -528,52 +567,130 @@ impl<'t> Composer<'t> {
         if tag.is_none() && (style != ScalarStyle::Plain || scalar::is_word(&text)) {
             return Ok(Kind::Text(text));
         }
-        Ok(match self.value(&text, style, tag, mark)? {
+
+        Ok(match self.scalar_to_json(&text, style, tag, mark)? {
             Value::String(text) => Kind::Text(text.into()),
             value => Kind::Scalar(value),
         })
     }
 
-    fn value(
+    /// Converts a scalar by its tag, or else by its text. Warns about booleans such as `yes`.
+    fn scalar_to_json(
         &mut self,
         text: &str,
         style: ScalarStyle,
         tag: Option<&Tag>,
         mark: Mark,
     ) -> Result<Value, YamlError> {
-        let core = tag.and_then(Tag::core_suffix);
-        let resolved = match (core, tag, style) {
-            _ if self.dialect == Dialect::Compose && scalar::is_old_boolean(text) => {
-                return Ok(Value::String(text.to_owned()));
-            }
-            (Some("int" | "float" | "bool" | "null"), ..) | (None, None, ScalarStyle::Plain) => {
-                scalar::resolve(text)
-            }
-            (_, Some(tag), _)
-                if tag.suffix_in_namespace("tag:yaml.org,2002:").as_deref() == Some("binary") =>
-            {
-                binary(text).map(Value::String)
-            }
+        if self.dialect == Dialect::Compose && scalar::is_old_boolean(text) {
+            return Ok(Value::String(text.to_owned()));
+        }
+
+        let resolved = match tag {
+            None if style == ScalarStyle::Plain => scalar::resolve(text),
+            Some(tag) if is_non_string_tag(tag) => scalar::resolve(text),
+            Some(tag) if is_binary_tag(tag) => binary(text).map(Value::String),
             _ => return Ok(Value::String(text.to_owned())),
         };
+
         if tag.is_none() && scalar::is_old_boolean(text) {
-            let meant = resolved.as_ref().map_or_else(String::new, ToString::to_string);
-            self.remarks.push((
-                mark.place(self.file),
-                format!(
-                    "`{text}` is read as {meant}, since Kubernetes follows YAML 1.1: quote it if \
-                     the word is meant"
-                ),
-            ));
+            let boolean = resolved.as_ref().map_or_else(String::new, ToString::to_string);
+            let message = format!(
+                "`{text}` is read as {boolean}, since Kubernetes follows YAML 1.1: quote it if \
+                 the word is meant"
+            );
+            self.remarks.push((mark.place(self.file), message));
         }
-        resolved.ok_or_else(|| self.fails(mark, format!("`{text}` has no value in JSON")))
+        resolved.ok_or_else(|| self.error_at(mark, format!("`{text}` has no value in JSON")))
     }
 }
 
-/// Base64 with blanks in it, as `!!binary` and Secrets may have it: the decoded text.
+/// The entries of a map. A key that is inserted again keeps its position and gets the new value.
+#[derive(Default)]
+struct MergedEntries<'t> {
+    entries: Vec<Entry<'t>>,
+    positions: HashMap<Cow<'t, str>, usize>,
+}
+
+impl<'t> MergedEntries<'t> {
+    fn insert(&mut self, key: Key<'t>, value: Rc<Node<'t>>) {
+        match self.positions.get(&key.text) {
+            Some(&position) => self.entries[position] = (key, value),
+            None => {
+                self.positions.insert(key.text.clone(), self.entries.len());
+                self.entries.push((key, value));
+            }
+        }
+    }
+}
+
+fn leaf(kind: Kind<'_>, mark: Mark) -> Node<'_> {
+    Node { mark, depth: 0, weight: 1, kind }
+}
+
+fn has_distinct_keys(entries: &[Entry<'_>]) -> bool {
+    for (index, (key, _)) in entries.iter().enumerate() {
+        if entries[..index].iter().any(|(earlier, _)| earlier.text == key.text) {
+            return false;
+        }
+    }
+    true
+}
+
+/// Returns the entries of a map, or of each map in a list of maps. Returns `None` for other values.
+fn maps_to_merge<'n, 't>(value: &'n Node<'t>) -> Option<Vec<&'n [Entry<'t>]>> {
+    match &value.kind {
+        Kind::Map(entries) => Some(vec![entries.as_slice()]),
+        Kind::List(items) => {
+            let mut maps = Vec::new();
+            for item in items {
+                let Kind::Map(entries) = &item.kind else { return None };
+                maps.push(entries.as_slice());
+            }
+            Some(maps)
+        }
+        _ => None,
+    }
+}
+
+fn is_non_string_tag(tag: &Tag) -> bool {
+    matches!(tag.core_suffix(), Some("int" | "float" | "bool" | "null"))
+}
+
+fn is_binary_tag(tag: &Tag) -> bool {
+    tag.suffix_in_namespace("tag:yaml.org,2002:").as_deref() == Some("binary")
+}
+
+/// Returns the lines of a text from a line on, which is counted from 1.
+fn lines_from(text: &str, first_line: u64) -> impl Iterator<Item = &str> {
+    let lines_above = usize::try_from(first_line.saturating_sub(1)).unwrap_or(usize::MAX);
+    text.lines().skip(lines_above)
+}
+
+/// Returns the position of the first tab in the indentation of `first_line` or a later line.
+fn find_indenting_tab(text: &str, first_line: u64) -> Option<Mark> {
+    for (number, line) in (first_line..).zip(lines_from(text, first_line)) {
+        let indentation = &line[..line.len() - line.trim_start().len()];
+        if let Some(offset) = indentation.find('\t') {
+            return Some(Mark { line: number, column: offset as u64 + 1 });
+        }
+    }
+    None
+}
+
+/// Whether the line with the error, or the top of the text, has the syntax of a template.
+fn looks_like_template(text: &str, error_line: u64) -> bool {
+    let line = lines_from(text, error_line).next().unwrap_or_default();
+    let has_template_syntax =
+        line.contains("{{") || line.contains("{%") || line.trim_start().starts_with('%');
+    has_template_syntax || text.lines().take(3).any(|line| line.trim_start().starts_with("{{"))
+}
+
+/// Decodes base64 that may contain white space, as in `!!binary` values and Secrets. Returns `None`
+/// if it is not base64 or the result is not UTF-8.
 pub(in crate::manifest) fn binary(text: &str) -> Option<String> {
-    let bare: String = text.split_whitespace().collect();
-    String::from_utf8(bytes(&Value::String(bare))?).ok()
+    let compact: String = text.split_whitespace().collect();
+    String::from_utf8(bytes(&Value::String(compact))?).ok()
 }
 
 #[cfg(test)]

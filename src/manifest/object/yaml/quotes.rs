@@ -1,88 +1,118 @@
-//! Quoted values whose later lines are indented less than YAML demands. The parser of kubectl and
-//! Compose accepts them, and ours does not.
+//! Handles quoted values whose continuation lines are indented less than YAML demands.
+//!
+//! The parser of kubectl and Compose accepts such values, and ours does not. So they are replaced
+//! with spaces in the text and parsed separately.
 
 use granit_parser::{ErrorKind, Event, Marker, Parser, ScanError, Scanner, StrInput};
 use std::collections::BTreeMap;
 
-/// A text in which such values are blank. Every other byte keeps its offset and its line.
+/// A text in which the under-indented quoted values are replaced with spaces. Every other byte
+/// keeps its offset and its line.
 pub(in crate::manifest::object) struct Blanked {
     pub(in crate::manifest::object) text: String,
-    /// The values, by the offset of their opening quote.
+    /// The values that were taken out, by the offset of their opening quote.
     pub(super) values: BTreeMap<usize, String>,
 }
 
+/// A quoted value that our parser refuses because of its indentation.
+struct UnderIndentedValue {
+    opening_quote: usize,
+    closing_quote: usize,
+    value: String,
+}
+
 impl Blanked {
-    /// `None` if there is no such value before the first error of another kind.
+    /// Returns `None` if the text has no under-indented value before its first other error.
     pub(in crate::manifest::object) fn of(text: &str) -> Option<Self> {
-        let mut blanked = Self { text: String::with_capacity(text.len()), values: BTreeMap::new() };
+        let mut blanked = String::with_capacity(text.len());
+        let mut values = BTreeMap::new();
         let mut rest = text;
-        // The scanner starts again behind each value, which keeps the time linear. The next line
-        // sets its indentation.
-        while let Some((start, end, value)) = first_value(rest) {
-            blanked.values.insert(blanked.text.len() + start, value);
-            blanked.text.push_str(&rest[..=start]);
-            blanked.text.extend(
-                rest[start + 1..end]
-                    .bytes()
-                    .map(|byte| if b"\r\n".contains(&byte) { char::from(byte) } else { ' ' }),
-            );
-            blanked.text.push_str(&rest[end..=end]);
-            rest = &rest[end + 1..];
+
+        // The scanner starts again after each value, which keeps the time linear. It takes its
+        // indentation from the next line.
+        while let Some(quoted) = first_under_indented_value(rest) {
+            let UnderIndentedValue { opening_quote, closing_quote, value } = quoted;
+            values.insert(blanked.len() + opening_quote, value);
+
+            blanked.push_str(&rest[..=opening_quote]);
+            for byte in rest[opening_quote + 1..closing_quote].bytes() {
+                blanked.push(if b"\r\n".contains(&byte) { char::from(byte) } else { ' ' });
+            }
+            blanked.push_str(&rest[closing_quote..=closing_quote]);
+            rest = &rest[closing_quote + 1..];
         }
-        blanked.text.push_str(rest);
-        (!blanked.values.is_empty()).then_some(blanked)
+
+        if values.is_empty() {
+            return None;
+        }
+        blanked.push_str(rest);
+        Some(Self { text: blanked, values })
     }
 }
 
-/// The opening quote of the value whose indentation the error is about.
+/// If the error is about the indentation of a quoted value, returns the position of its opening
+/// quote.
 pub(super) fn opening(text: &str, error: &ScanError) -> Option<Marker> {
     if !matches!(error.kind(), ErrorKind::InvalidQuotedScalarIndent) {
         return None;
     }
-    // The scanner names that quote if the text ends inside the value.
-    let before =
-        text.get(..error.marker().byte_offset()?)?.trim_end_matches([' ', '\t', '\r', '\n', '\\']);
-    first_error(before)
-        .filter(|error| matches!(error.kind(), ErrorKind::UnclosedQuotedScalar))
-        .map(|error| *error.marker())
+
+    // The scanner reports the opening quote if the text ends inside the value.
+    let before_error = text.get(..error.marker().byte_offset()?)?;
+    let truncated = before_error.trim_end_matches([' ', '\t', '\r', '\n', '\\']);
+    let unclosed = first_error(truncated)?;
+    matches!(unclosed.kind(), ErrorKind::UnclosedQuotedScalar).then(|| *unclosed.marker())
 }
 
 fn first_error(text: &str) -> Option<ScanError> {
-    // With comments, each new scanner would first search the whole text for one.
+    // With comments enabled, each new scanner would first search the whole text for one.
     let mut options = granit_parser::Options::default();
     options.set_emit_comments(false);
     Scanner::with_options(StrInput::new(text), options).find_map(Result::err)
 }
 
-/// The offsets of both quotes of the first such value, and the value.
-fn first_value(text: &str) -> Option<(usize, usize, String)> {
-    let start = opening(text, &first_error(text)?)?.byte_offset()?;
-    let end = closing(text.as_bytes(), start)?;
-    let behind = text[end + 1..].trim_start_matches([' ', '\t']);
-    let is_comment = behind.starts_with('#') && !text[end + 1..].starts_with('#');
-    if !(behind.is_empty() || behind.starts_with(['\r', '\n']) || is_comment) {
+/// Returns the value that causes the text's first error, if its indentation is the cause and only a
+/// comment follows it on its last line.
+fn first_under_indented_value(text: &str) -> Option<UnderIndentedValue> {
+    let error = first_error(text)?;
+    let opening_quote = opening(text, &error)?.byte_offset()?;
+    let closing_quote = find_closing_quote(text.as_bytes(), opening_quote)?;
+    if !is_at_line_end(&text[closing_quote + 1..]) {
         return None;
     }
-    // As a document of its own, it needs no indentation.
-    let value =
-        Parser::new_from_str(&text[start..=end]).map_while(Result::ok).find_map(|(event, _)| {
-            match event {
-                Event::Scalar(value, ..) => Some(value.into_owned()),
-                _ => None,
-            }
-        })?;
-    Some((start, end, value))
+
+    // As a document of its own, the value needs no indentation.
+    let value = first_scalar(&text[opening_quote..=closing_quote])?;
+    Some(UnderIndentedValue { opening_quote, closing_quote, value })
 }
 
-fn closing(text: &[u8], start: usize) -> Option<usize> {
-    let quote = *text.get(start)?;
-    let mut at = start + 1;
-    loop {
-        let byte = *text.get(at)?;
-        let is_escape = if quote == b'"' { byte == b'\\' } else { text[at..].starts_with(b"''") };
-        if byte == quote && !is_escape {
-            return Some(at);
+/// Whether the first line of `rest` holds only blanks, or blanks and then a comment.
+fn is_at_line_end(rest: &str) -> bool {
+    let after_blanks = rest.trim_start_matches([' ', '\t']);
+    let is_comment = after_blanks.starts_with('#') && !rest.starts_with('#');
+    after_blanks.is_empty() || after_blanks.starts_with(['\r', '\n']) || is_comment
+}
+
+fn first_scalar(yaml: &str) -> Option<String> {
+    for next in Parser::new_from_str(yaml) {
+        let (event, _) = next.ok()?;
+        if let Event::Scalar(value, ..) = event {
+            return Some(value.into_owned());
         }
-        at += 1 + usize::from(is_escape);
+    }
+    None
+}
+
+fn find_closing_quote(text: &[u8], opening_quote: usize) -> Option<usize> {
+    let quote = *text.get(opening_quote)?;
+    let mut offset = opening_quote + 1;
+    loop {
+        let byte = *text.get(offset)?;
+        let is_escape =
+            if quote == b'"' { byte == b'\\' } else { text[offset..].starts_with(b"''") };
+        if byte == quote && !is_escape {
+            return Some(offset);
+        }
+        offset += if is_escape { 2 } else { 1 };
     }
 }

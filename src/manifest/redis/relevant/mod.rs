@@ -1,13 +1,12 @@
-//! Which objects of a set Redis needs: the workloads that run it or speak to it, what they refer
-//! to, and what selects them.
+//! Finds the objects of a manifest set that Redis needs, so that a run applies only those.
+//!
+//! The search starts at the workloads that run or use Redis. It adds the objects that these refer
+//! to by name, and then the objects that apply to their pods, such as Services and policies.
 
 mod namespace;
 mod system;
 
-use super::{
-    roles::{Command, ContainerId},
-    stand_in::nearly::is_nearly,
-};
+use super::{roles::Command, stand_in::nearly::is_nearly};
 use crate::{
     base::products,
     manifest::{
@@ -15,134 +14,137 @@ use crate::{
         object::{index::leads_to, json::text, selector},
     },
 };
-use serde_json::Value;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use serde_json::{Map, Value};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+};
 
-/// So many kinds are named of what is left alone.
-const NAMED: usize = 5;
+/// The sentence about unrelated objects lists at most this many kinds.
+const MAX_LISTED_KINDS: usize = 5;
 
-/// A set without what Redis does not need.
+/// A manifest set without the objects that Redis does not need.
 #[derive(Debug)]
 pub struct Relevant {
-    /// What is applied.
+    /// The objects to apply.
     pub set: ManifestSet,
-    /// What is not, in one sentence; `None` where everything is needed.
+    /// One sentence about the objects that are not applied. `None` if all are needed.
     pub left_alone: Option<String>,
     /// Secrets, ConfigMaps and claims that Redis needs and the set does not have.
     pub missing: BTreeSet<ObjectKey>,
 }
 
 impl ManifestSet {
-    /// The objects that Redis needs; all of them where nothing runs Redis.
+    /// Returns the objects that Redis needs, or all objects if nothing runs Redis.
     #[must_use]
     pub fn relevant(&self, roles: &Roles) -> Relevant {
         let index = Index::of(self);
-        let needed = Needed::of(&index, roles);
-        let is_needed = |(index, _): &(usize, &Object)| needed.indices.contains(index);
-        let (kept, rest): (Vec<_>, Vec<_>) = self.objects.iter().enumerate().partition(is_needed);
-        let objects = kept.into_iter().map(|(_, object)| object.clone()).collect();
+        let needed = Needed::for_redis(&index, roles);
+
+        let mut objects = Vec::new();
+        let mut unrelated_kinds = Vec::new();
+        for (position, object) in self.objects.iter().enumerate() {
+            if needed.indices.contains(&position) {
+                objects.push(object.clone());
+            } else {
+                unrelated_kinds.push(object.kind());
+            }
+        }
+
         Relevant {
             set: Self { objects, remarks: self.remarks.clone() },
-            left_alone: left_alone(rest.iter().map(|(_, object)| object.kind())),
+            left_alone: left_alone(unrelated_kinds.into_iter()),
             missing: needed.missing,
         }
     }
 
-    /// The claims that no workload mounts, by their places in the set: one was most likely meant to
-    /// hold the data.
+    /// Returns the claims that no workload mounts, by their positions in the set. One of them was
+    /// most likely meant to hold the data.
     #[must_use]
     pub fn idle_claims(&self) -> BTreeMap<usize, &Object> {
-        let claims = self
-            .objects
-            .iter()
-            .enumerate()
-            .filter(|(_, object)| object.kind() == "PersistentVolumeClaim");
-        let mut idle: HashMap<(&str, &str), usize> =
-            claims.map(|(index, claim)| ((claim.namespace(), claim.name()), index)).collect();
-        for workload in self.workloads() {
-            for (_, volume) in workload.object.items_at(&format!("{}/volumes", workload.pod_spec()))
-            {
-                idle.remove(&(
-                    workload.object.namespace(),
-                    text(volume, "/persistentVolumeClaim/claimName"),
-                ));
+        let mut idle: HashMap<(&str, &str), usize> = HashMap::new();
+        for (position, object) in self.objects.iter().enumerate() {
+            if object.kind() == "PersistentVolumeClaim" {
+                idle.insert((object.namespace(), object.name()), position);
             }
         }
-        idle.into_values().map(|index| (index, &self.objects[index])).collect()
+
+        for workload in self.workloads() {
+            let volumes_pointer = format!("{}/volumes", workload.pod_spec());
+            for (_, volume) in workload.object.items_at(&volumes_pointer) {
+                let claim_name = text(volume, "/persistentVolumeClaim/claimName");
+                idle.remove(&(workload.object.namespace(), claim_name));
+            }
+        }
+
+        idle.into_values().map(|position| (position, &self.objects[position])).collect()
     }
 }
 
 impl Index<'_> {
-    /// The objects of [`ManifestSet::relevant`], without copying them.
+    /// Returns the objects of [`ManifestSet::relevant`], without copying them.
     pub(crate) fn relevant(&self, roles: &Roles) -> impl Iterator<Item = &Object> {
-        Needed::of(self, roles).indices.into_iter().map(|index| &self.all.objects[index])
+        let needed = Needed::for_redis(self, roles);
+        needed.indices.into_iter().map(|position| &self.all.objects[position])
     }
 
-    /// The same, and what these workloads need.
+    /// Returns the objects that Redis or these workloads need.
     pub(in crate::manifest) fn relevant_with<'k>(
         &self,
         roles: &Roles,
         workloads: impl Iterator<Item = &'k ObjectKey>,
     ) -> impl Iterator<Item = &Object> {
-        let mut needed = Needed::referred(self, roles);
-        workloads.for_each(|key| needed.workload(key));
+        let mut needed = Needed::from_redis_workloads(self, roles);
+        for key in workloads {
+            needed.workload(key);
+        }
         needed.around();
-        needed.indices.into_iter().map(|index| &self.all.objects[index])
+
+        needed.indices.into_iter().map(|position| &self.all.objects[position])
     }
 
-    /// Only [`Relevant::missing`].
+    /// Computes only [`Relevant::missing`].
     pub(in crate::manifest) fn missing(&self, roles: &Roles) -> BTreeSet<ObjectKey> {
-        Needed::referred(self, roles).missing
+        Needed::from_redis_workloads(self, roles).missing
     }
 }
 
-/// Whether it is a Job with the tools of Redis, such as one that joins pods to a cluster; which
-/// pods may be known only when it runs.
-fn sets_redis_up(job: &Workload<'_>) -> bool {
-    job.object.kind() == "Job"
-        && job.containers().any(|container| products::mentions_redis(container.image().base()))
-}
-
-/// Whether it is a Compose service that creates a Cluster through the ports of the host, and so
-/// names no service.
-fn creates_cluster_at_host(set: &Index<'_>, service: &Workload<'_>) -> bool {
-    let uses_host = service
-        .object
-        .life()
-        .is_some_and(|life| life.wiring.assumed_host.is_some() && life.wiring.uses.is_some());
-    let has_tools = service.containers().any(|container| container.image().family().is_some());
-    uses_host && has_tools && set.commands(service).iter().any(Command::creates_cluster)
-}
-
-/// One sentence about the unrelated objects, given the kind of each; `None` if there are none.
-pub(crate) fn left_alone<'k>(rest: impl Iterator<Item = &'k str>) -> Option<String> {
-    let rest: Vec<&str> = rest.collect();
-    let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
-    for kind in &rest {
-        *kinds.entry(kind).or_default() += 1;
+/// Returns one sentence about the unrelated objects, given the kind of each. `None` if there are no
+/// such objects.
+pub(crate) fn left_alone<'k>(kinds: impl Iterator<Item = &'k str>) -> Option<String> {
+    let mut count_by_kind: BTreeMap<&str, usize> = BTreeMap::new();
+    for kind in kinds {
+        *count_by_kind.entry(kind).or_default() += 1;
     }
-    let mut kinds: Vec<(&str, usize)> = kinds.into_iter().collect();
-    kinds.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
-    let more = if kinds.len() > NAMED { " and others" } else { "" };
-    let named: Vec<String> =
-        kinds.iter().take(NAMED).map(|(kind, count)| format!("{count} {kind}")).collect();
-    let (objects, were) =
-        if rest.len() == 1 { ("object has", "was") } else { ("objects have", "were") };
-    (!rest.is_empty()).then(|| {
-        format!(
-            "{} {objects} nothing to do with Redis and {were} left alone: {}{more}",
-            rest.len(),
-            named.join(", ")
-        )
-    })
+    let total: usize = count_by_kind.values().sum();
+    if total == 0 {
+        return None;
+    }
+
+    let mut counts: Vec<(&str, usize)> = count_by_kind.into_iter().collect();
+    counts.sort_by_key(|(_, count)| Reverse(*count));
+    let listed: Vec<String> = counts
+        .iter()
+        .take(MAX_LISTED_KINDS)
+        .map(|(kind, count)| format!("{count} {kind}"))
+        .collect();
+
+    let more = if counts.len() > MAX_LISTED_KINDS { " and others" } else { "" };
+    let objects_have = if total == 1 { "object has" } else { "objects have" };
+    let were = if total == 1 { "was" } else { "were" };
+    Some(format!(
+        "{total} {objects_have} nothing to do with Redis and {were} left alone: {}{more}",
+        listed.join(", ")
+    ))
 }
 
-/// What has been found to be needed so far.
+/// The objects that the search has found to be needed so far.
 struct Needed<'s> {
     set: &'s Index<'s>,
+    /// The positions of the objects in the set.
     indices: BTreeSet<usize>,
-    /// Secrets, ConfigMaps and claims that no file holds: another object may make them, or their
-    /// names have a typing error.
+    /// Secrets, ConfigMaps and claims that are in no file. Another object may create them, or their
+    /// names may have a typo.
     missing: BTreeSet<ObjectKey>,
 }
 
@@ -151,59 +153,65 @@ impl<'s> Needed<'s> {
         Self { set, indices: BTreeSet::new(), missing: BTreeSet::new() }
     }
 
-    /// What Redis needs; everything if nothing runs Redis.
-    fn of(set: &'s Index<'s>, roles: &Roles) -> Self {
-        let mut needed = Self::referred(set, roles);
-        match roles.servers().next() {
-            Some(_) => needed.around(),
-            None => needed.indices.extend(0..set.all.objects.len()),
+    /// Finds the objects that Redis needs, or all objects if nothing runs Redis.
+    fn for_redis(set: &'s Index<'s>, roles: &Roles) -> Self {
+        let mut needed = Self::from_redis_workloads(set, roles);
+        if roles.servers().next().is_some() {
+            needed.around();
+        } else {
+            needed.indices.extend(0..set.all.objects.len());
         }
         needed
     }
 
-    /// The workloads that run Redis or use it, and what they name.
-    fn referred(set: &'s Index<'s>, roles: &Roles) -> Self {
+    /// Finds the workloads that run, use or set up Redis, and the objects that they refer to.
+    fn from_redis_workloads(set: &'s Index<'s>, roles: &Roles) -> Self {
         let mut needed = Self::new(set);
-        let namespaces: BTreeSet<&str> =
+        let redis_namespaces: BTreeSet<&str> =
             roles.servers().map(|server| server.id.workload.namespace.as_str()).collect();
-        if namespaces.is_empty() {
+        if redis_namespaces.is_empty() {
             return needed;
         }
-        let proxies = roles.proxies(set);
-        let servers =
-            roles.servers().map(|server| &server.id).chain(proxies.iter().map(|proxy| &proxy.id));
-        let others = roles
-            .exporters
-            .iter()
-            .map(|exporter| &exporter.id)
-            .chain(roles.clients.iter().map(|client| &client.id));
-        // Docker Compose starts a service by its name. Of the others only one with Redis' own tools
-        // may set it up.
-        let is_started = |id: &&ContainerId| {
-            id.image.family().is_some() || !set.get(&id.workload).is_some_and(Object::is_of_compose)
-        };
-        for id in servers.chain(others.filter(is_started)) {
-            needed.workload(&id.workload);
+
+        for server in roles.servers() {
+            needed.workload(&server.id.workload);
         }
-        for job in set
-            .all
-            .workloads()
-            .filter(|job| sets_redis_up(job) && namespaces.contains(job.object.namespace()))
-        {
-            needed.workload(&job.object.key());
+        for proxy in roles.proxies(set) {
+            needed.workload(&proxy.id.workload);
         }
-        for service in set.all.workloads().filter(|service| creates_cluster_at_host(set, service)) {
-            needed.workload(&service.object.key());
+
+        // Docker Compose starts a service by its name. Of the other services, only one that has
+        // Redis's own tools may set Redis up.
+        let exporters = roles.exporters.iter().map(|exporter| &exporter.id);
+        let clients = roles.clients.iter().map(|client| &client.id);
+        for id in exporters.chain(clients) {
+            let has_redis_tools = id.image.family().is_some();
+            if has_redis_tools || !set.get(&id.workload).is_some_and(Object::is_of_compose) {
+                needed.workload(&id.workload);
+            }
+        }
+
+        for job in set.all.workloads() {
+            if may_set_up_redis(&job) && redis_namespaces.contains(job.object.namespace()) {
+                needed.workload(&job.object.key());
+            }
+        }
+        for service in set.all.workloads() {
+            if creates_cluster_through_host(set, &service) {
+                needed.workload(&service.object.key());
+            }
         }
         needed
     }
 
-    /// Takes an object by its name; whether it is new.
-    fn take(&mut self, kind: &str, namespace: &str, name: &str) -> Option<&'s Object> {
+    /// Adds an object by its name, and returns it. `None` if it was added before, or if the set
+    /// does not have it.
+    fn add(&mut self, kind: &str, namespace: &str, name: &str) -> Option<&'s Object> {
         if name.is_empty() {
             return None;
         }
-        let Some(index) = self.set.position(kind, namespace, name) else {
+
+        let Some(position) = self.set.position(kind, namespace, name) else {
             if matches!(kind, "Secret" | "ConfigMap" | "PersistentVolumeClaim") {
                 self.missing.insert(ObjectKey {
                     kind: kind.to_owned(),
@@ -213,180 +221,249 @@ impl<'s> Needed<'s> {
             }
             return None;
         };
-        self.indices.insert(index).then(|| &self.set.all.objects[index])
+
+        let is_new = self.indices.insert(position);
+        if is_new { Some(&self.set.all.objects[position]) } else { None }
     }
 
-    /// Takes a workload with everything that its pods refer to by name.
+    /// Adds a workload and every object that its pods refer to by name.
     fn workload(&mut self, key: &ObjectKey) {
-        let Some(object) = self.take(&key.kind, &key.namespace, &key.name) else { return };
+        let Some(object) = self.add(&key.kind, &key.namespace, &key.name) else { return };
         let Some(workload) = Workload::of(object) else { return };
         let namespace = key.namespace.as_str();
-        self.take("Namespace", "", namespace);
-        if let Some(resource) = object
-            .made_for()
-            .and_then(|resource| self.take(&resource.kind, namespace, &resource.name))
+
+        self.add("Namespace", "", namespace);
+        if let Some(resource_key) = object.made_for()
+            && let Some(resource) = self.add(&resource_key.kind, namespace, &resource_key.name)
         {
             for named in super::operator::named_by(resource, &self.set.all.objects) {
-                self.take(named.kind(), namespace, named.name());
+                self.add(named.kind(), namespace, named.name());
             }
         }
-        self.take("Service", namespace, text(&object.json, "/spec/serviceName"));
+        self.add("Service", namespace, text(&object.json, "/spec/serviceName"));
+
         let Some(pod) = object.at(&workload.pod_spec()) else { return };
-        self.take("ServiceAccount", namespace, text(pod, "/serviceAccountName"));
-        self.take("PriorityClass", "", text(pod, "/priorityClassName"));
-        self.take("RuntimeClass", "", text(pod, "/runtimeClassName"));
-        self.references(pod, namespace);
+        self.add("ServiceAccount", namespace, text(pod, "/serviceAccountName"));
+        self.add("PriorityClass", "", text(pod, "/priorityClassName"));
+        self.add("RuntimeClass", "", text(pod, "/runtimeClassName"));
+        self.add_references(pod, namespace);
+
         for (_, template) in object.items_at("/spec/volumeClaimTemplates") {
-            self.storage(&template["spec"]);
+            self.add_storage(&template["spec"]);
         }
     }
 
-    /// Takes each ConfigMap, Secret and claim that is named anywhere below.
-    fn references(&mut self, value: &Value, namespace: &str) {
+    /// Adds each ConfigMap, Secret and claim that `value` names, at any depth.
+    fn add_references(&mut self, value: &Value, namespace: &str) {
         match value {
-            Value::Array(items) => items.iter().for_each(|item| self.references(item, namespace)),
+            Value::Array(items) => {
+                for item in items {
+                    self.add_references(item, namespace);
+                }
+            }
             Value::Object(fields) => {
                 for (field, value) in fields {
-                    match field.as_str() {
-                        "configMap" | "configMapRef" | "configMapKeyRef" => {
-                            self.take("ConfigMap", namespace, text(value, "/name"));
-                        }
-                        "secret" | "secretRef" | "secretKeyRef" => {
-                            let name = [text(value, "/secretName"), text(value, "/name")]
-                                .into_iter()
-                                .find(|name| !name.is_empty());
-                            self.take("Secret", namespace, name.unwrap_or_default());
-                        }
-                        "persistentVolumeClaim" => {
-                            if let Some(claim) = self.take(
-                                "PersistentVolumeClaim",
-                                namespace,
-                                text(value, "/claimName"),
-                            ) {
-                                self.storage(&claim.json["spec"]);
-                            }
-                        }
-                        "volumeClaimTemplate" => self.storage(&value["spec"]),
-                        _ => self.references(value, namespace),
-                    }
+                    self.add_references_of_field(field, value, namespace);
                 }
             }
             _ => {}
         }
     }
 
-    /// Takes the class of a claim, and each volume that waits for it.
-    fn storage(&mut self, claim: &Value) {
-        let class = text(claim, "/storageClassName");
-        self.take("StorageClass", "", class);
-        self.take("PersistentVolume", "", text(claim, "/volumeName"));
-        let set = self.set;
-        for volume in set
-            .of_kind("PersistentVolume", "")
-            .iter()
-            .filter(|volume| text(&volume.json, "/spec/storageClassName") == class)
-        {
-            self.take("PersistentVolume", "", volume.name());
+    fn add_references_of_field(&mut self, field: &str, value: &Value, namespace: &str) {
+        match field {
+            "configMap" | "configMapRef" | "configMapKeyRef" => {
+                self.add("ConfigMap", namespace, text(value, "/name"));
+            }
+            "secret" | "secretRef" | "secretKeyRef" => {
+                let secret_name = text(value, "/secretName");
+                let name = if secret_name.is_empty() { text(value, "/name") } else { secret_name };
+                self.add("Secret", namespace, name);
+            }
+            "persistentVolumeClaim" => {
+                let name = text(value, "/claimName");
+                if let Some(claim) = self.add("PersistentVolumeClaim", namespace, name) {
+                    self.add_storage(&claim.json["spec"]);
+                }
+            }
+            "volumeClaimTemplate" => self.add_storage(&value["spec"]),
+            _ => self.add_references(value, namespace),
         }
     }
 
-    /// Takes what selects the pods of the workloads, or makes something for them.
-    fn around(&mut self) {
-        let workloads: Vec<Workload<'s>> = self
-            .indices
-            .iter()
-            .filter_map(|&index| Workload::of(&self.set.all.objects[index]))
-            .collect();
-        let namespaces: HashSet<&str> =
-            workloads.iter().map(|workload| workload.object.namespace()).collect();
-        let keys: HashSet<ObjectKey> =
-            workloads.iter().map(|workload| workload.object.key()).collect();
-        let mut accounts = HashSet::new();
-        for workload in &workloads {
-            let own = workload
-                .object
-                .str_at(&format!("{}/serviceAccountName", workload.pod_spec()))
-                .filter(|name| !name.is_empty());
-            accounts.extend(
-                [workload.object.namespace(), ""]
-                    .map(|namespace| (namespace, own.unwrap_or("default"))),
-            );
-        }
-        let missing = |kind: &'s str, namespace: &'s str| {
-            let first = ObjectKey {
-                kind: kind.to_owned(),
-                namespace: namespace.to_owned(),
-                name: String::new(),
-            };
-            self.missing
-                .range(first..)
-                .take_while(move |key| key.kind == kind && key.namespace == namespace)
-                .map(|key| key.name.as_str())
-        };
-        let makes = |object: &'s Object, name: &str| {
-            !is_built_in(object.api_version())
-                && missing("Secret", object.namespace()).any(|missing| missing == name)
-        };
-        let idle = self.set.all.idle_claims();
-        for (index, object) in self.set.all.objects.iter().enumerate() {
-            let near = || {
-                self.set
-                    .candidates(object)
-                    .iter()
-                    .filter(|workload| keys.contains(&workload.object.key()))
-            };
-            let selector = |pointer: &str| {
-                object.at(pointer).cloned().unwrap_or_else(|| Value::Object(serde_json::Map::new()))
-            };
-            let is_needed = match object.kind() {
-                "Service" => near().any(|workload| leads_to(object, workload)),
-                "PodDisruptionBudget" => near().any(|workload| {
-                    selector::matches(&selector("/spec/selector"), workload.labels())
-                }),
-                // They bound what runs in their namespace.
-                "ResourceQuota" | "LimitRange" => namespaces.contains(object.namespace()),
-                "NetworkPolicy" => near().any(|workload| {
-                    selector::matches(&selector("/spec/podSelector"), workload.labels())
-                }),
-                "StorageClass" => ["storageclass.kubernetes.io", "storageclass.beta.kubernetes.io"]
-                    .iter()
-                    .any(|group| {
-                        text(
-                            &object.json,
-                            &format!("/metadata/annotations/{group}~1is-default-class"),
-                        ) == "true"
-                    }),
-                "RoleBinding" | "ClusterRoleBinding" => {
-                    object.items_at("/subjects").any(|(_, subject)| {
-                        accounts.contains(&(text(subject, "/namespace"), text(subject, "/name")))
-                    })
-                }
-                // What was meant must be there to be reported.
-                kind @ ("Secret" | "ConfigMap" | "PersistentVolumeClaim") => {
-                    (idle.contains_key(&index) && namespaces.contains(object.namespace()))
-                        || missing(kind, object.namespace())
-                            .any(|missing| is_nearly(missing, object.name()))
-                }
-                _ => {
-                    makes(object, object.name())
-                        || ["/spec/secretName", "/spec/target/name"]
-                            .iter()
-                            .any(|pointer| makes(object, text(&object.json, pointer)))
-                }
-            };
-            if is_needed {
-                self.indices.insert(index);
-            }
-        }
+    /// Adds the storage class of a claim, and each `PersistentVolume` that the claim may bind.
+    fn add_storage(&mut self, claim_spec: &Value) {
+        let class = text(claim_spec, "/storageClassName");
+        self.add("StorageClass", "", class);
+        self.add("PersistentVolume", "", text(claim_spec, "/volumeName"));
+
         let set = self.set;
-        for object in self.indices.clone().into_iter().map(|index| &set.all.objects[index]) {
-            if object.kind().ends_with("RoleBinding") {
-                let kind = text(&object.json, "/roleRef/kind");
-                let namespace = if kind == "ClusterRole" { "" } else { object.namespace() };
-                self.take(kind, namespace, text(&object.json, "/roleRef/name"));
+        for volume in set.of_kind("PersistentVolume", "") {
+            if text(&volume.json, "/spec/storageClassName") == class {
+                self.add("PersistentVolume", "", volume.name());
             }
         }
     }
+
+    /// Adds the objects that the needed workloads do not name: those that select their pods, apply
+    /// to them, or create something for them.
+    fn around(&mut self) {
+        let set = self.set;
+        let pods = NeededPods::new(set, &self.indices);
+        let idle_claims = set.all.idle_claims();
+
+        for (position, object) in set.all.objects.iter().enumerate() {
+            let is_in_pod_namespace = pods.namespaces.contains(object.namespace());
+            let is_needed = match object.kind() {
+                "Service" => pods.candidates(object).any(|workload| leads_to(object, workload)),
+                "PodDisruptionBudget" => pods.are_selected_by(object, "/spec/selector"),
+                "NetworkPolicy" => pods.are_selected_by(object, "/spec/podSelector"),
+                // These limit everything that runs in their namespace.
+                "ResourceQuota" | "LimitRange" => is_in_pod_namespace,
+                "StorageClass" => is_default_class(object),
+                "RoleBinding" | "ClusterRoleBinding" => pods.have_account_in(object),
+                // The object that a workload was meant to name must stay, so that it is reported.
+                "Secret" | "ConfigMap" | "PersistentVolumeClaim" => {
+                    let is_idle_claim = idle_claims.contains_key(&position);
+                    (is_idle_claim && is_in_pod_namespace) || self.resembles_missing(object)
+                }
+                _ => self.creates_missing_secret(object),
+            };
+            if is_needed {
+                self.indices.insert(position);
+            }
+        }
+
+        self.add_bound_roles();
+    }
+
+    /// Adds the Role or ClusterRole of each needed binding.
+    fn add_bound_roles(&mut self) {
+        let set = self.set;
+        for position in self.indices.clone() {
+            let object = &set.all.objects[position];
+            if object.kind().ends_with("RoleBinding") {
+                let kind = text(&object.json, "/roleRef/kind");
+                let namespace = if kind == "ClusterRole" { "" } else { object.namespace() };
+                self.add(kind, namespace, text(&object.json, "/roleRef/name"));
+            }
+        }
+    }
+
+    /// Whether the object has nearly the name of a missing object of its kind.
+    fn resembles_missing(&self, object: &Object) -> bool {
+        self.missing_names(object.kind(), object.namespace())
+            .any(|missing| is_nearly(missing, object.name()))
+    }
+
+    /// Whether the object is a custom resource whose controller may create a missing Secret.
+    fn creates_missing_secret(&self, object: &Object) -> bool {
+        if is_built_in(object.api_version()) {
+            return false;
+        }
+
+        let secret_names = [
+            object.name(),
+            text(&object.json, "/spec/secretName"),
+            text(&object.json, "/spec/target/name"),
+        ];
+        self.missing_names("Secret", object.namespace())
+            .any(|missing| secret_names.contains(&missing))
+    }
+
+    fn missing_names<'a>(
+        &'a self,
+        kind: &'a str,
+        namespace: &'a str,
+    ) -> impl Iterator<Item = &'a str> {
+        // Keys are sorted by kind, namespace and name.
+        let lowest_key = ObjectKey {
+            kind: kind.to_owned(),
+            namespace: namespace.to_owned(),
+            name: String::new(),
+        };
+        self.missing
+            .range(lowest_key..)
+            .take_while(move |key| key.kind == kind && key.namespace == namespace)
+            .map(|key| key.name.as_str())
+    }
+}
+
+/// The pods of the needed workloads, by the properties that other objects select them by.
+struct NeededPods<'s> {
+    set: &'s Index<'s>,
+    workloads: HashSet<ObjectKey>,
+    namespaces: HashSet<&'s str>,
+    /// The namespace and name of each ServiceAccount. Each is also listed with an empty namespace.
+    accounts: HashSet<(&'s str, &'s str)>,
+}
+
+impl<'s> NeededPods<'s> {
+    fn new(set: &'s Index<'s>, needed_positions: &BTreeSet<usize>) -> Self {
+        let mut workloads = HashSet::new();
+        let mut namespaces = HashSet::new();
+        let mut accounts = HashSet::new();
+
+        for &position in needed_positions {
+            let object = &set.all.objects[position];
+            let Some(workload) = Workload::of(object) else { continue };
+            let account = object
+                .str_at(&format!("{}/serviceAccountName", workload.pod_spec()))
+                .filter(|name| !name.is_empty())
+                .unwrap_or("default");
+
+            workloads.insert(object.key());
+            namespaces.insert(object.namespace());
+            accounts.insert((object.namespace(), account));
+            accounts.insert(("", account));
+        }
+        Self { set, workloads, namespaces, accounts }
+    }
+
+    /// Returns the needed workloads that a Service, budget or policy may select.
+    fn candidates(&self, object: &'s Object) -> impl Iterator<Item = &Workload<'s>> {
+        let candidates = self.set.candidates(object);
+        candidates.iter().filter(|workload| self.workloads.contains(&workload.object.key()))
+    }
+
+    /// Whether the object's label selector at `pointer` matches any of the pods.
+    fn are_selected_by(&self, object: &'s Object, pointer: &str) -> bool {
+        let empty_selector = Value::Object(Map::new());
+        let label_selector = object.at(pointer).unwrap_or(&empty_selector);
+        self.candidates(object).any(|workload| selector::matches(label_selector, workload.labels()))
+    }
+
+    /// Whether the ServiceAccount of any of the pods is a subject of the role binding.
+    fn have_account_in(&self, binding: &'s Object) -> bool {
+        binding.items_at("/subjects").any(|(_, subject)| {
+            self.accounts.contains(&(text(subject, "/namespace"), text(subject, "/name")))
+        })
+    }
+}
+
+fn is_default_class(class: &Object) -> bool {
+    ["storageclass.kubernetes.io", "storageclass.beta.kubernetes.io"].iter().any(|group| {
+        let annotation = format!("/metadata/annotations/{group}~1is-default-class");
+        text(&class.json, &annotation) == "true"
+    })
+}
+
+/// Whether the workload is a Job with Redis's tools, such as one that joins pods into a Cluster.
+/// The pods that it works on may be known only when it runs.
+fn may_set_up_redis(job: &Workload<'_>) -> bool {
+    job.object.kind() == "Job"
+        && job.containers().any(|container| products::mentions_redis(container.image().base()))
+}
+
+/// Whether the workload is a Compose service that creates a Cluster through the ports of the host,
+/// and so names no other service.
+fn creates_cluster_through_host(set: &Index<'_>, service: &Workload<'_>) -> bool {
+    let uses_host = service
+        .object
+        .life()
+        .is_some_and(|life| life.wiring.assumed_host.is_some() && life.wiring.uses.is_some());
+    let has_tools = service.containers().any(|container| container.image().family().is_some());
+    uses_host && has_tools && set.commands(service).iter().any(Command::creates_cluster)
 }
 
 #[cfg(test)]

@@ -1,51 +1,70 @@
-//! Narrows a set to the Redis of one namespace, so that an object that cannot be applied elsewhere
-//! does not block it.
+//! Narrows a manifest set to the Redis of one namespace, so that an object that cannot be applied
+//! in another namespace does not block it.
 
-use crate::manifest::{ManifestSet, Roles, Workload, object::json::every_text};
+use crate::manifest::{ManifestSet, Object, Roles, Workload, object::json::every_text};
 use std::collections::BTreeSet;
 
 impl ManifestSet {
-    /// What the Redis of a namespace needs. Servers of another namespace stay if either namespace
-    /// names the other.
+    /// Returns the objects that the Redis of a namespace needs. The servers of another namespace
+    /// stay if either namespace names the other.
     pub(crate) fn relevant_to(&self, namespace: &str) -> Self {
         let mut roles = Roles::of(self);
-        let mut unrelated: BTreeSet<String> =
-            roles.servers().map(|server| server.id.workload.namespace.clone()).collect();
-        unrelated.remove(namespace);
-        let mut open = vec![namespace.to_owned()];
-        while let Some(one) = open.pop() {
-            let linked: BTreeSet<String>;
-            (linked, unrelated) = unrelated.into_iter().partition(|other| {
-                self.names_namespace(&one, other) || self.names_namespace(other, &one)
-            });
-            open.extend(linked);
-        }
-        roles.redis.retain(|redis| !unrelated.contains(&redis.server.id.workload.namespace));
-        roles
-            .sentinels
-            .retain(|sentinel| !unrelated.contains(&sentinel.server.id.workload.namespace));
-        roles.exporters.retain(|exporter| !unrelated.contains(&exporter.id.workload.namespace));
+        let unrelated = unrelated_namespaces(self, &roles, namespace);
+        let is_related = |other: &str| !unrelated.contains(other);
+
+        roles.redis.retain(|redis| is_related(&redis.server.id.workload.namespace));
+        roles.sentinels.retain(|sentinel| is_related(&sentinel.server.id.workload.namespace));
+        roles.exporters.retain(|exporter| is_related(&exporter.id.workload.namespace));
         roles.clients.retain(|client| {
-            client.addresses.iter().any(|address| !unrelated.contains(&address.service.namespace))
+            client.addresses.iter().any(|address| is_related(&address.service.namespace))
         });
+
         self.relevant(&roles).set
     }
+}
 
-    /// Whether an object in `from` has `to` in a host name or as the value of a variable.
-    fn names_namespace(&self, from: &str, to: &str) -> bool {
-        let label = format!(".{to}");
-        self.objects.iter().filter(|object| object.namespace() == from).any(|object| {
-            let mut texts = Vec::new();
-            every_text(&object.json, &mut texts);
-            let containers =
-                Workload::of(object).into_iter().flat_map(|workload| workload.containers());
-            let mut values = containers
-                .flat_map(|container| self.environment(&container))
-                .filter_map(|variable| variable.value);
-            texts.iter().any(|text| text.contains(&label))
-                || values.any(|value| value == to || value.contains(&label))
-        })
+/// Returns the namespaces with servers that are not linked to `namespace`, directly or through
+/// other such namespaces. Two namespaces are linked if either names the other.
+fn unrelated_namespaces(set: &ManifestSet, roles: &Roles, namespace: &str) -> BTreeSet<String> {
+    let mut unrelated: BTreeSet<String> =
+        roles.servers().map(|server| server.id.workload.namespace.clone()).collect();
+    unrelated.remove(namespace);
+
+    let mut to_visit = vec![namespace.to_owned()];
+    while let Some(current) = to_visit.pop() {
+        for other in unrelated.clone() {
+            if names_namespace(set, &current, &other) || names_namespace(set, &other, &current) {
+                unrelated.remove(&other);
+                to_visit.push(other);
+            }
+        }
     }
+    unrelated
+}
+
+/// Whether any object in the namespace `from` names the namespace `to`.
+fn names_namespace(set: &ManifestSet, from: &str, to: &str) -> bool {
+    set.objects
+        .iter()
+        .filter(|object| object.namespace() == from)
+        .any(|object| object_names_namespace(set, object, to))
+}
+
+/// Whether the object has the namespace in a host name, or as the value of a variable.
+fn object_names_namespace(set: &ManifestSet, object: &Object, namespace: &str) -> bool {
+    let dns_label = format!(".{namespace}");
+    let mut texts = Vec::new();
+    every_text(&object.json, &mut texts);
+    if texts.iter().any(|text| text.contains(&dns_label)) {
+        return true;
+    }
+
+    let Some(workload) = Workload::of(object) else { return false };
+    workload
+        .containers()
+        .flat_map(|container| set.environment(&container))
+        .filter_map(|variable| variable.value)
+        .any(|value| value == namespace || value.contains(&dns_label))
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
-//! Finds the objects that the scenarios of a system do not need. They also use applications and
-//! runbooks, so more is kept than Redis needs.
+//! Finds the objects that the scenarios of a system do not need.
+//!
+//! These scenarios also use applications and runbooks, so they keep more objects than Redis needs.
 
-use super::Needed;
+use super::{Needed, leads_to};
 use crate::{
     base::products,
     manifest::{Index, ManifestSet, Object, ObjectKey, Roles, Workload, object::json::every_text},
@@ -9,7 +10,7 @@ use crate::{
 use std::collections::BTreeSet;
 
 /// Kinds that start nothing, and that a runbook or a client may use by name.
-const PASSIVE: [&str; 7] = [
+const PASSIVE_KINDS: [&str; 7] = [
     "ConfigMap",
     "Secret",
     "Service",
@@ -20,8 +21,8 @@ const PASSIVE: [&str; 7] = [
 ];
 
 impl ManifestSet {
-    /// The objects that neither Redis, its clients nor these applications need. Empty if nothing
-    /// runs Redis.
+    /// Returns the objects that neither Redis, its clients nor these applications need. Empty if
+    /// nothing runs Redis.
     pub(crate) fn unrelated(
         &self,
         roles: &Roles,
@@ -30,46 +31,49 @@ impl ManifestSet {
         let relevant = self.relevant(roles).set;
         let index = Index::of(self);
         let mut needed = Needed::new(&index);
-        let mut open: Vec<Workload<'_>> = relevant.workloads().collect();
-        open.extend(self.workloads().filter(|workload| {
+
+        let mut to_visit: Vec<Workload<'_>> = relevant.workloads().collect();
+        to_visit.extend(self.workloads().filter(|workload| {
             applications.contains(&workload.object.key()) || mentions_redis(workload)
         }));
-        let mut workloads = BTreeSet::new();
-        while let Some(workload) = open.pop() {
-            if workloads.insert(workload.object.key()) {
+
+        let mut needed_workloads = BTreeSet::new();
+        while let Some(workload) = to_visit.pop() {
+            if needed_workloads.insert(workload.object.key()) {
                 needed.workload(&workload.object.key());
-                open.extend(self.backends(&workload));
+                to_visit.extend(self.backends(&workload));
             }
         }
         needed.around();
-        let relevant: BTreeSet<ObjectKey> = relevant.objects.iter().map(Object::key).collect();
-        let is_passive = |object: &Object| {
-            let is_near = PASSIVE.contains(&object.kind())
-                && workloads.iter().any(|workload| workload.namespace == object.namespace());
-            // These decide who may connect from another namespace.
-            (is_near || matches!(object.kind(), "Namespace" | "NetworkPolicy"))
-                && object.refusals().is_empty()
-        };
-        let rest = self
-            .objects
-            .iter()
-            .enumerate()
-            .filter(|(index, object)| !needed.indices.contains(index) && !is_passive(object));
-        rest.map(|(_, object)| object.key()).filter(|key| !relevant.contains(key)).collect()
+
+        let relevant_keys: BTreeSet<ObjectKey> = relevant.objects.iter().map(Object::key).collect();
+        let mut unrelated = BTreeSet::new();
+        for (position, object) in self.objects.iter().enumerate() {
+            let is_kept = needed.indices.contains(&position)
+                || may_be_used(object, &needed_workloads)
+                || relevant_keys.contains(&object.key());
+            if !is_kept {
+                unrelated.insert(object.key());
+            }
+        }
+        unrelated
     }
 
-    /// The Secrets, ConfigMaps and claims that a workload refers to and the set does not have.
+    /// Returns the Secrets, ConfigMaps and claims that the workloads refer to and the set does not
+    /// have.
     pub(crate) fn missing_for(
         &self,
         workloads: impl IntoIterator<Item = ObjectKey>,
     ) -> BTreeSet<ObjectKey> {
         let index = Index::of(self);
         let mut needed = Needed::new(&index);
-        workloads.into_iter().for_each(|workload| needed.workload(&workload));
+        for workload in workloads {
+            needed.workload(&workload);
+        }
         needed.missing
     }
 
-    /// The workloads behind the Services that a workload names, such as its database.
+    /// Returns the workloads behind the Services that a workload names, such as its database.
     fn backends(&self, workload: &Workload<'_>) -> Vec<Workload<'_>> {
         let environment: Vec<_> =
             workload.containers().flat_map(|container| self.environment(&container)).collect();
@@ -79,26 +83,42 @@ impl ManifestSet {
             every_text(&container.json["command"], &mut texts);
             every_text(&container.json["args"], &mut texts);
         }
+
         let words: BTreeSet<&str> = texts
             .iter()
-            .flat_map(|text| text.split(|c: char| !c.is_alphanumeric() && c != '-'))
+            .flat_map(|text| text.split(|letter: char| !letter.is_alphanumeric() && letter != '-'))
             .collect();
-        let named: Vec<&Object> =
+        let named_services: Vec<&Object> =
             self.of_kind("Service").filter(|service| words.contains(service.name())).collect();
-        let is_behind = |other: &Workload<'_>| {
-            named.iter().any(|service| {
-                service.namespace() == other.object.namespace() && super::leads_to(service, other)
-            })
-        };
-        self.workloads().filter(is_behind).collect()
+
+        self.workloads().filter(|other| is_behind_any(other, &named_services)).collect()
     }
 }
 
-/// Whether a workload may be a client whose address of Redis is wrong, or is in a Secret outside
-/// the files.
+fn is_behind_any(workload: &Workload<'_>, services: &[&Object]) -> bool {
+    services.iter().any(|service| {
+        service.namespace() == workload.object.namespace() && leads_to(service, workload)
+    })
+}
+
+/// Whether the object is valid, starts nothing, and may matter to a scenario although no needed
+/// workload names it.
+fn may_be_used(object: &Object, needed_workloads: &BTreeSet<ObjectKey>) -> bool {
+    let is_passive_neighbour = PASSIVE_KINDS.contains(&object.kind())
+        && needed_workloads.iter().any(|workload| workload.namespace == object.namespace());
+    // These kinds decide which pods of another namespace may connect.
+    let controls_access = matches!(object.kind(), "Namespace" | "NetworkPolicy");
+
+    (is_passive_neighbour || controls_access) && object.refusals().is_empty()
+}
+
+/// Whether a container of the workload mentions Redis anywhere. It may then be a client whose Redis
+/// address is wrong, or is in a Secret outside the files.
 fn mentions_redis(workload: &Workload<'_>) -> bool {
     let mut texts = Vec::new();
-    workload.containers().for_each(|container| every_text(container.json, &mut texts));
+    for container in workload.containers() {
+        every_text(container.json, &mut texts);
+    }
     texts.iter().any(|text| products::mentions_redis(text))
 }
 

@@ -1,6 +1,6 @@
-//! What belongs to a workload's pods by their labels: Services, budgets and policies.
+//! Finds the Services, disruption budgets and network policies that select a workload's pods.
 
-use super::Tls;
+use super::{Server, Tls};
 use crate::manifest::{
     Index, Object, ObjectKey, Workload,
     object::{
@@ -11,46 +11,51 @@ use crate::manifest::{
 };
 use serde_json::{Map, Value};
 
-/// A Service that leads to a container's port.
+/// A port of a Service that leads to a container's port.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServicePort {
     /// The Service.
     pub key: ObjectKey,
-    /// The port that clients connect to; for a headless Service they reach the target port at once.
+    /// The port that clients connect to. Clients of a headless Service reach the target port
+    /// directly.
     pub port: u16,
-    /// It has no address of its own: its name leads to the pods.
+    /// Whether the Service has no cluster IP, so that its name resolves to the pods.
     pub headless: bool,
-    /// The pointer to the port's entry.
+    /// The JSON pointer to the port's entry in the Service.
     pub pointer: String,
-    /// TLS is spoken behind it.
+    /// Whether the container's port uses TLS.
     pub tls: bool,
 }
 
 impl ServicePort {
-    /// The one by which clients of the same namespace reach a server: one with an address of its
-    /// own, if there is any.
+    /// Chooses the Service port through which clients of the same namespace reach a server. It
+    /// prefers a Service that has a cluster IP.
     #[must_use]
     pub fn of_clients(services: &[Self]) -> Option<&Self> {
         services.iter().find(|service| !service.headless).or_else(|| services.first())
     }
 }
 
-/// The ports of Services through which one of a server's ports can be reached: the plain one, 0
-/// where it has none, and that of TLS.
+/// Returns the Service ports that lead to a server's plain port or to its TLS port. `port` is 0 if
+/// the server has no plain port.
 pub(super) fn services_of_both(
     set: &Index<'_>,
     workload: &Workload<'_>,
     port: u16,
     tls: Option<&Tls>,
 ) -> Vec<ServicePort> {
-    let plain = if port == 0 { Vec::new() } else { services(set, workload, port, false) };
-    plain
-        .into_iter()
-        .chain(tls.into_iter().flat_map(|tls| services(set, workload, tls.port, true)))
-        .collect()
+    let mut service_ports = Vec::new();
+    if port != 0 {
+        service_ports.extend(services(set, workload, port, false));
+    }
+    if let Some(tls) = tls {
+        service_ports.extend(services(set, workload, tls.port, true));
+    }
+    service_ports
 }
 
-/// The ports of Services through which a pod port can be reached, on which TLS is spoken or not.
+/// Returns the Service ports that lead to a port of the workload's pods. `tls` says whether that
+/// port uses TLS.
 pub(super) fn services(
     set: &Index<'_>,
     workload: &Workload<'_>,
@@ -60,86 +65,92 @@ pub(super) fn services(
     services_by_labels(set, workload, workload.labels(), port, tls)
 }
 
-impl super::Server {
-    /// The Services that select one pod of its StatefulSet by its name or index, each with that
-    /// pod.
+impl Server {
+    /// Finds the Services that select a single pod of the server's StatefulSet by its name or
+    /// index. Returns the name of that pod with each Service port.
     pub(crate) fn pod_services(&self, set: &Index<'_>) -> Vec<(String, ServicePort)> {
         let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else {
             return Vec::new();
         };
-        let (mut found, (port, tls)) = (Vec::new(), self.entrance());
-        for labels in
-            set.selectors("Service", &workload).filter_map(|service| single_pod(service, &workload))
-        {
-            let pod = labels[POD_NAME].as_str().unwrap_or_default();
-            let services =
-                services_by_labels(set, &workload, &labels, port, tls.is_some()).into_iter();
-            found.extend(
-                services
-                    .filter(|service| !self.services.contains(service))
-                    .map(|service| (pod.to_owned(), service)),
-            );
+        let (port, tls) = self.entrance();
+
+        let mut pod_services = Vec::new();
+        for service in set.selectors("Service", &workload) {
+            let Some(labels) = single_pod(service, &workload) else { continue };
+            let pod_name = labels[POD_NAME].as_str().unwrap_or_default();
+            for service_port in services_by_labels(set, &workload, &labels, port, tls.is_some()) {
+                if !self.services.contains(&service_port) {
+                    pod_services.push((pod_name.to_owned(), service_port));
+                }
+            }
         }
-        found
+        pod_services
     }
 }
 
+/// Returns the Service ports that lead to `pod_port` of a pod with these labels.
 fn services_by_labels(
     set: &Index<'_>,
     workload: &Workload<'_>,
     labels: &Map<String, Value>,
-    port: u16,
+    pod_port: u16,
     tls: bool,
 ) -> Vec<ServicePort> {
-    let mut found = Vec::new();
+    let mut service_ports = Vec::new();
     for service in set.selectors("Service", workload) {
         if !service.at("/spec/selector").is_some_and(|wanted| selector::selects(wanted, labels)) {
             continue;
         }
+
         let headless = service.str_at("/spec/clusterIP") == Some("None");
         let entries: Vec<(String, &Value)> = service.items_at("/spec/ports").collect();
+        // A headless Service needs no ports, because its name resolves to the pods.
         if headless && entries.is_empty() {
-            found.push(ServicePort {
+            service_ports.push(ServicePort {
                 key: service.key(),
-                port,
+                port: pod_port,
                 headless,
                 pointer: "/spec".to_owned(),
                 tls,
             });
             continue;
         }
+
         for (pointer, entry) in entries {
-            let Some(own) = entry.get("port").and_then(number) else { continue };
-            let target = match entry.get("targetPort") {
-                None | Some(Value::Null) => Some(own),
-                Some(Value::String(name)) => workload
-                    .containers()
-                    .filter(|container| !container.init)
-                    .find_map(|container| container.port_named(name)),
-                Some(value) => number(value),
-            };
-            if target == Some(port) {
-                found.push(ServicePort { key: service.key(), port: own, headless, pointer, tls });
+            let Some(port) = entry.get("port").and_then(number) else { continue };
+            if target_port(workload, entry, port) == Some(pod_port) {
+                let key = service.key();
+                service_ports.push(ServicePort { key, port, headless, pointer, tls });
             }
         }
     }
-    found
+    service_ports
 }
 
-/// Objects of a kind whose label selector at `pointer` matches the pods.
+/// Resolves the `targetPort` of an entry of a Service's `ports`. It defaults to the entry's `port`.
+fn target_port(workload: &Workload<'_>, entry: &Value, port: u16) -> Option<u16> {
+    match entry.get("targetPort") {
+        None | Some(Value::Null) => Some(port),
+        Some(Value::String(name)) => workload
+            .containers()
+            .filter(|container| !container.init)
+            .find_map(|container| container.port_named(name)),
+        Some(value) => number(value),
+    }
+}
+
+/// Returns the objects of a kind whose label selector at `pointer` matches the workload's pods.
 pub(super) fn selecting(
     set: &Index<'_>,
     workload: &Workload<'_>,
     kind: &str,
     pointer: &str,
 ) -> Vec<ObjectKey> {
-    let empty = Value::Object(Map::new());
+    let empty_selector = Value::Object(Map::new());
     set.selectors(kind, workload)
         .filter(|object| {
-            selector::matches(
-                object.at(pointer).filter(|selector| !selector.is_null()).unwrap_or(&empty),
-                workload.labels(),
-            )
+            let written = object.at(pointer).filter(|selector| !selector.is_null());
+            selector::matches(written.unwrap_or(&empty_selector), workload.labels())
         })
         .map(Object::key)
         .collect()

@@ -1,39 +1,58 @@
-//! The sizes and times that the manifests give a Redis.
+//! Reads how much memory and disk space the manifests give a Redis.
 
 use super::{Redis, Volume};
-use crate::manifest::{Index, Place, Quantity, Workload};
+use crate::manifest::{Index, Object, Place, Quantity, Workload};
 
 impl Redis {
-    /// `maxmemory`: `Some(None)` if it is not set, `None` if only the running container knows.
+    /// Returns `maxmemory` in bytes. `Some(None)` means that it is not set, and `None` that only
+    /// the running container knows it.
     pub(crate) fn maxmemory(&self) -> Option<Option<u64>> {
         let config = &self.server.config;
+        if config.unknown("maxmemory").is_some() {
+            return None;
+        }
+
         let bytes = config.bytes("maxmemory").filter(|bytes| *bytes > 0);
-        (config.unknown("maxmemory").is_none() && (bytes.is_some() || self.hidden_start.is_none()))
-            .then_some(bytes)
+        // A part of the start that the manifests do not show may set it.
+        if bytes.is_none() && self.hidden_start.is_some() {
+            return None;
+        }
+        Some(bytes)
     }
 
-    /// The container's memory limit in bytes.
+    /// Returns the container's memory limit in bytes.
     pub(crate) fn memory_limit(&self, set: &Index<'_>) -> Option<u64> {
-        let limit = set
-            .get(&self.server.id.workload)?
-            .at(&format!("{}/resources/limits/memory", self.server.id.pointer))?;
+        let workload = set.get(&self.server.id.workload)?;
+        let limit = workload.at(&format!("{}/resources/limits/memory", self.server.id.pointer))?;
         Quantity::of_limit(limit).map(Quantity::units)
     }
 
-    /// The size of the claim under the data directory, and its line. `None` if no file states one.
+    /// Returns the size in bytes of the claim that holds the data directory, and where it is
+    /// written. `None` if no file states a size.
     pub(crate) fn claim_size(&self, set: &Index<'_>) -> Option<(u64, Place)> {
-        let workload =
-            set.get(&self.server.id.workload).filter(|workload| !workload.is_of_compose())?;
-        let (object, claim) = match &self.data.volume {
-            Volume::Claim { object, .. } => {
-                (set.get(object.as_ref()?).filter(|claim| !claim.places.is_empty())?, String::new())
+        let workload = set.get(&self.server.id.workload)?;
+        if workload.is_of_compose() {
+            return None;
+        }
+
+        match &self.data.volume {
+            Volume::Claim { object: Some(key), .. } => {
+                let claim = set.get(key)?;
+                let is_in_a_file = !claim.places.is_empty();
+                if is_in_a_file { requested_storage(claim, "") } else { None }
             }
             Volume::Template { name } => {
-                (workload, Workload::of(workload)?.claim_template(name)?.0)
+                let (template_pointer, _) = Workload::of(workload)?.claim_template(name)?;
+                requested_storage(workload, &template_pointer)
             }
-            _ => return None,
-        };
-        let pointer = format!("{claim}/spec/resources/requests/storage");
-        Some((Quantity::of(object.at(&pointer)?).ok()?.units(), object.place_of(&pointer)))
+            _ => None,
+        }
     }
+}
+
+/// Returns the bytes that the claim at `claim_pointer` requests, and where that is written.
+fn requested_storage(object: &Object, claim_pointer: &str) -> Option<(u64, Place)> {
+    let pointer = format!("{claim_pointer}/spec/resources/requests/storage");
+    let size = Quantity::of(object.at(&pointer)?).ok()?;
+    Some((size.units(), object.place_of(&pointer)))
 }

@@ -1,5 +1,6 @@
-//! The commands that run in a server's container and before it, for the rules. Comments and
-//! messages for the log are not among them.
+//! Lists the commands that run in a server's container and in the init containers before it.
+//!
+//! Rules search these commands. Comments and log messages are left out.
 
 use super::{
     disk::Written,
@@ -11,62 +12,61 @@ use super::{
 };
 use crate::manifest::{Container, Index, Workload, object::guard::Guard};
 
-/// What one container runs.
+/// The fields of a container that hold a hook or a probe.
+const HANDLER_FIELDS: [&str; 5] =
+    ["lifecycle/postStart", "lifecycle/preStop", "startupProbe", "readinessProbe", "livenessProbe"];
+
+/// The commands that one container runs.
 pub(crate) struct Script {
-    /// The pointer of the container in its workload.
+    /// The JSON pointer to the container in its workload.
     pointer: String,
     pub(crate) is_init: bool,
     /// The commands of `command` and `args`, and of the scripts that these call.
     pub(crate) start: Vec<Command>,
     pub(crate) post_start: Vec<Command>,
     pub(crate) pre_stop: Vec<Command>,
-    /// The commands of mounted scripts that the start may run in a way that the reader cannot
-    /// follow.
+    /// The commands of mounted scripts that the start may run in a way that the script reader
+    /// cannot follow.
     pub(crate) possible: Vec<Command>,
+    /// The commands of the start that launch Redis or Sentinel.
     launches: Vec<Launch>,
-    /// The mounted files that are no scripts.
+    /// The mounted files that are not scripts.
     files: Vec<File>,
 }
 
 impl Script {
-    /// Reads the init containers of a pod, and then this container.
+    /// Reads the init containers of a pod, and then the container `last`.
     pub(crate) fn up_to(set: &Index<'_>, last: &Container<'_>) -> Vec<Self> {
         let links = ServiceLinks::of(set);
         let mut written = Written::new();
-        let containers =
-            last.workload.containers().filter(|container| container.init).chain([last.clone()]);
-        containers.map(|container| Self::read(set, &links, &container, &mut written)).collect()
+        containers_up_to(last)
+            .iter()
+            .map(|container| Self::read(set, &links, container, &mut written))
+            .collect()
     }
 
-    /// The commands of one container: those of its start, its hooks and its probes.
+    /// Returns the commands of one container: those of its start, its hooks and its probes.
     pub(crate) fn all_commands(set: &Index<'_>, container: &Container<'_>) -> Vec<Command> {
         let guard = Guard::default();
         let links = ServiceLinks::of(set);
         let environment = environment::variables_within(&guard, set, container);
         let files = mounted::files(set, container);
         let mut written = Written::new();
-        let (mut reader, entered) =
+        let (mut reader, start_command) =
             program::reader(&links, container, &environment, &files, &mut written, &guard);
-        let mut commands = reader.list_commands(entered.words);
-        for field in [
-            "lifecycle/postStart",
-            "lifecycle/preStop",
-            "startupProbe",
-            "readinessProbe",
-            "livenessProbe",
-        ] {
-            commands.extend(reader.list_commands(handler(container, field)));
+
+        let mut commands = reader.list_commands(start_command.words);
+        for field in HANDLER_FIELDS {
+            commands.extend(reader.list_commands(handler_words(container, field)));
         }
         commands
     }
 
-    /// The same, with all that an init container could prepare for it, and each mounted file read
-    /// as a script.
+    /// Returns [`Self::all_commands`] of the init containers and of the container `last`, and the
+    /// commands of each file that they mount, read as a shell script.
     pub(crate) fn possible_commands(set: &Index<'_>, last: &Container<'_>) -> Vec<Command> {
         let mut commands = Vec::new();
-        for container in
-            last.workload.containers().filter(|container| container.init).chain([last.clone()])
-        {
+        for container in containers_up_to(last) {
             commands.extend(Self::all_commands(set, &container));
             for file in mounted::files(set, &container) {
                 commands.extend(super::commands_of(&["sh", "-c", &file.content].map(Into::into)));
@@ -75,8 +75,8 @@ impl Script {
         commands
     }
 
-    /// The path and content of each file that a container mounts from the manifests. It may be a
-    /// program in any language.
+    /// Returns the path and content of each file that a container mounts from the manifests. A file
+    /// may be a program in any language.
     pub(crate) fn mounted_texts(
         set: &Index<'_>,
         container: &Container<'_>,
@@ -93,17 +93,25 @@ impl Script {
         let guard = Guard::default();
         let environment = environment::variables_within(&guard, set, container);
         let files = mounted::files(set, container);
-        let (mut reader, entered) =
+        let (mut reader, start_command) =
             program::reader(links, container, &environment, &files, written, &guard);
-        let start = reader.list_commands(entered.words);
+
+        let start = reader.list_commands(start_command.words);
         let launches = std::mem::take(&mut reader.servers);
-        let post_start = reader.list_commands(handler(container, "lifecycle/postStart"));
-        let may_run_any = entered.configures || !reader.hidden.is_empty();
-        let pre_stop = reader.list_commands(handler(container, "lifecycle/preStop"));
-        let scripts =
-            files.iter().filter(|file| is_script(file) && (may_run_any || is_named(file, &start)));
-        let possible = scripts.flat_map(|file| commands_of_file(&mut reader, file)).collect();
-        let files = files.iter().filter(|file| !is_script(file)).cloned().collect();
+        let post_start = reader.list_commands(handler_words(container, "lifecycle/postStart"));
+        let may_run_any_script = start_command.configures || !reader.hidden.is_empty();
+        let pre_stop = reader.list_commands(handler_words(container, "lifecycle/preStop"));
+
+        let mut possible = Vec::new();
+        let mut other_files = Vec::new();
+        for file in &files {
+            if !is_script(file) {
+                other_files.push(file.clone());
+            } else if may_run_any_script || is_named_by(file, &start) {
+                possible.extend(commands_of_file(&mut reader, file));
+            }
+        }
+
         Self {
             pointer: container.pointer.clone(),
             is_init: container.init,
@@ -112,33 +120,31 @@ impl Script {
             pre_stop,
             possible,
             launches,
-            files,
+            files: other_files,
         }
     }
 
-    /// Its container, in the workload that it was read from.
+    /// Returns the script's container, given the workload that it was read from.
     pub(crate) fn container<'s>(&self, workload: Workload<'s>) -> Option<Container<'s>> {
         workload.containers().find(|container| container.pointer == self.pointer)
     }
 
-    /// All commands that run, or may run, when the container starts.
+    /// Returns all commands that run, or may run, when the container starts.
     pub(crate) fn at_start(&self) -> impl Iterator<Item = &Command> {
         self.start.iter().chain(&self.post_start).chain(&self.possible)
     }
 
-    /// The lines with these whole words in what a command is given at the start, or in a mounted
-    /// file that is no script.
-    pub(crate) fn lines_with(&self, phrase: &str) -> Vec<String> {
-        let lines = self
-            .at_start()
-            .flat_map(Command::lines)
-            .chain(self.lines_of_files().map(str::to_owned));
-        lines.filter(|line| has_words(line, phrase)).collect()
+    /// Returns the lines that contain these whole words. It searches the arguments and input of the
+    /// commands at the start, and the mounted files that are not scripts.
+    pub(crate) fn lines_with(&self, words: &str) -> Vec<String> {
+        let command_lines = self.at_start().flat_map(Command::lines);
+        let file_lines = self.lines_of_files().map(str::to_owned);
+        command_lines.chain(file_lines).filter(|line| has_words(line, words)).collect()
     }
 
-    /// Whether such a file has them.
-    pub(crate) fn has_file_with(&self, phrase: &str) -> bool {
-        self.lines_of_files().any(|line| has_words(line, phrase))
+    /// Whether a mounted file that is not a script contains these whole words.
+    pub(crate) fn has_file_with(&self, words: &str) -> bool {
+        self.lines_of_files().any(|line| has_words(line, words))
     }
 
     fn lines_of_files(&self) -> impl Iterator<Item = &str> {
@@ -148,27 +154,41 @@ impl Script {
             .filter(|line| !line.trim_start().starts_with('#'))
     }
 
-    /// What gets SIGTERM in the place of Redis.
+    /// Returns the process that receives SIGTERM instead of Redis. `None` if the container does not
+    /// launch Redis.
     pub(crate) fn parent_of_redis(&self) -> Option<Parent> {
-        let all = self.launches.iter().filter(|launch| launch.runs == Runs::Redis);
-        let is_in_background = all.clone().all(|launch| launch.helps);
-        let mut lasting = all.filter(|launch| launch.helps == is_in_background);
-        let first = lasting.next()?;
+        let mut launches: Vec<&Launch> =
+            self.launches.iter().filter(|launch| launch.runs == Runs::Redis).collect();
+        let is_in_background = launches.iter().all(|launch| launch.helps);
+        if !is_in_background {
+            launches.retain(|launch| !launch.helps);
+        }
+        let parent = launches.first()?.parent;
+
         // A shell runs no trap while it waits for a command in the foreground.
-        let may_forward = is_in_background && self.start.iter().any(traps_sigterm);
-        let is_certain = !may_forward && lasting.all(|other| other.parent == first.parent);
-        Some(if is_certain { first.parent } else { Parent::Unknown })
+        let may_forward_signal = is_in_background && self.start.iter().any(traps_sigterm);
+        let launches_differ = launches.iter().any(|launch| launch.parent != parent);
+        Some(if may_forward_signal || launches_differ { Parent::Unknown } else { parent })
     }
 }
 
-/// The words of a hook or a probe.
-fn handler(container: &Container<'_>, field: &str) -> Vec<Word> {
-    let words = container.items(&format!("{field}/exec/command"));
+/// Returns the init containers of a container's pod, followed by that container.
+fn containers_up_to<'s>(last: &Container<'s>) -> Vec<Container<'s>> {
+    let mut containers: Vec<Container<'s>> =
+        last.workload.containers().filter(|container| container.init).collect();
+    containers.push(last.clone());
+    containers
+}
+
+/// Returns the words of the `exec` command of a hook or a probe.
+fn handler_words(container: &Container<'_>, field: &str) -> Vec<Word> {
+    let mut words = Vec::new();
+    for (pointer, item) in container.items(&format!("{field}/exec/command")) {
+        if let Some(word) = item.as_str() {
+            words.push((word.to_owned(), container.workload.object.place_of(&pointer)));
+        }
+    }
     words
-        .filter_map(|(at, word)| {
-            Some((word.as_str()?.to_owned(), container.workload.object.place_of(&at)))
-        })
-        .collect()
 }
 
 fn commands_of_file(reader: &mut Reader<'_>, file: &File) -> Vec<Command> {
@@ -183,10 +203,14 @@ fn is_script(file: &File) -> bool {
         || [".sh", ".bash", ".py"].iter().any(|extension| file.path.ends_with(extension))
 }
 
-fn is_named(file: &File, commands: &[Command]) -> bool {
-    let mut words =
-        commands.iter().filter(|command| !command.is_followed).flat_map(|command| &command.words);
-    words.any(|word| word.rsplit('/').next() == file.path.rsplit('/').next())
+/// Whether a command that the script reader did not follow has the file's name, in any folder.
+fn is_named_by(file: &File, commands: &[Command]) -> bool {
+    let file_name = file.path.rsplit('/').next();
+    commands
+        .iter()
+        .filter(|command| !command.is_followed)
+        .flat_map(|command| &command.words)
+        .any(|word| word.rsplit('/').next() == file_name)
 }
 
 fn traps_sigterm(command: &Command) -> bool {

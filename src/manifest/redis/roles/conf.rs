@@ -1,6 +1,13 @@
-//! Redis's configuration: files with what they include, then arguments, the later line winning.
+//! Reads Redis's configuration as Redis does: config files with their includes, then command-line
+//! arguments. A later line overrides an earlier one.
+//!
+//! The manifests do not always show the whole configuration. [`Config::unknown`] says which
+//! settings only the running container knows.
 
-use super::unresolved::{CLOSE, OPEN, is_open, shown, unknown};
+use super::{
+    disk::Parts,
+    unresolved::{CLOSE, OPEN, is_open, shown, unknown},
+};
 use crate::{
     base::redact::names::{CREDENTIALS, holds},
     manifest::{
@@ -8,28 +15,31 @@ use crate::{
         object::guard::{Guard, Refused},
     },
 };
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, iter::Peekable, str::Chars};
+
+/// Redis's default `save` points, as (seconds, changes).
+const DEFAULT_SAVE_POINTS: [(u64, u64); 3] = [(3600, 1), (300, 100), (60, 10_000)];
 
 /// One line of configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// What follows the name, quotes taken off.
+    /// The words after the name, without their quotes.
     pub values: Vec<String>,
-    /// Where it is written.
+    /// Where the line is written.
     pub place: Place,
-    /// A part of it is known to the running container only; it is written here as the script has
-    /// it.
+    /// Whether only the running container knows a part of the values. `values` then has that part
+    /// as the script writes it.
     pub open: bool,
-    /// How many lines came before it.
+    /// The position of the line among all lines of the configuration.
     order: usize,
 }
 
-/// Why a setting is not known.
+/// The reason why a setting is not known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unknown {
-    /// In words.
+    /// The reason, as a clause that can follow "because".
     pub why: String,
-    /// Where it is decided.
+    /// The location that decides the setting.
     pub place: Place,
 }
 
@@ -37,112 +47,129 @@ pub struct Unknown {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Config {
     settings: BTreeMap<String, Vec<Setting>>,
-    /// Files that were read, in order.
+    /// The paths of the files that were read, in order.
     pub files: Vec<String>,
-    /// Files that Redis is asked to read and that nothing in the set holds.
+    /// The files that Redis is asked to read and that the manifests do not contain, each with the
+    /// location that names it.
     pub missing: Vec<(String, Place)>,
-    /// Why a run cannot have one of its files, which is on a volume from outside the manifests.
+    /// Why a run cannot have one of the files: it is on a volume from outside the manifests.
     pub(crate) outside: Option<Unknown>,
-    /// Lines that may be anything, each with how many came before it.
-    anything: Vec<(usize, Unknown)>,
-    lines: usize,
-    /// The length and the start of the longest file. A script may write a short one that includes
-    /// it.
-    main_file: Option<(usize, Place)>,
+    unknown_lines: Vec<UnknownLine>,
+    line_count: usize,
+    longest_file: Option<LongestFile>,
     include_cycle: Option<(String, Place)>,
 }
 
-/// Gives the parts of a file by its path, each with the place of the line above its first.
-pub(super) type Open<'o> = &'o dyn Fn(&str) -> Option<Vec<(String, Place)>>;
+/// A part of the configuration whose content is unknown, so that it may override any earlier line.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct UnknownLine {
+    /// Its position, comparable with [`Setting::order`].
+    order: usize,
+    reason: Unknown,
+}
+
+/// The longest file that was read. It counts as the main one, because a script may write a short
+/// file that includes it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct LongestFile {
+    length: usize,
+    start: Place,
+}
+
+/// Returns the content of the file at a path, or `None` if there is no such file.
+pub(super) type Open<'o> = &'o dyn Fn(&str) -> Option<Parts>;
 
 impl Config {
-    /// The setting in force; of several lines the last.
+    /// Returns the line of a setting that is in force, which is the last one.
     #[must_use]
     pub fn setting(&self, name: &str) -> Option<&Setting> {
         self.settings.get(name).and_then(|settings| settings.last())
     }
 
-    /// All lines of a setting that may stand several times (`save`, `rename-command`, `sentinel`),
+    /// Returns all lines of a setting that may be repeated (`save`, `rename-command`, `sentinel`),
     /// in order.
     #[must_use]
     pub fn settings(&self, name: &str) -> &[Setting] {
         self.settings.get(name).map(Vec::as_slice).unwrap_or_default()
     }
 
-    /// The first value in force: `yes` for `appendonly yes`.
+    /// Returns the first value of the line in force: `yes` for `appendonly yes`.
     #[must_use]
     pub fn value(&self, name: &str) -> Option<&str> {
         self.setting(name).and_then(|setting| setting.values.first()).map(String::as_str)
     }
 
-    /// Whether a setting is `yes`; where it is not written, Redis's own default.
+    /// Whether a setting is `yes`. Returns `default` if the setting is not written.
     #[must_use]
     pub fn is_on(&self, name: &str, default: bool) -> bool {
         self.value(name).map_or(default, |value| value.eq_ignore_ascii_case("yes"))
     }
 
-    /// A size in bytes: `256mb` is 256 × 1024 × 1024, `256m` is 256,000,000.
+    /// Returns a setting as a size in bytes: `256mb` is 256 × 1024 × 1024, `256m` is 256,000,000.
     #[must_use]
     pub fn bytes(&self, name: &str) -> Option<u64> {
         bytes(self.value(name)?)
     }
 
-    /// Points at which a snapshot is written: (seconds, changes); Redis's own three where nothing
-    /// is written, none after `save ""`.
+    /// Returns the points at which Redis writes a snapshot, as (seconds, changes). These are
+    /// Redis's defaults if `save` is not written, and none after `save ""`.
     #[must_use]
     pub fn saves(&self) -> Vec<(u64, u64)> {
         let lines = self.settings("save");
         if lines.is_empty() {
-            return vec![(3600, 1), (300, 100), (60, 10_000)];
+            return DEFAULT_SAVE_POINTS.to_vec();
         }
+
         let mut points = Vec::new();
         for line in lines {
-            // One argument may hold them all: `save "900 1 300 10"`.
+            // One argument may hold all numbers: `save "900 1 300 10"`.
             let numbers: Vec<&str> =
                 line.values.iter().flat_map(|value| value.split_whitespace()).collect();
             if numbers.is_empty() {
                 points.clear();
             }
-            points.extend(numbers.chunks(2).filter_map(|pair| {
-                Some((pair.first()?.parse().ok()?, pair.get(1)?.parse().ok()?))
-            }));
+            points.extend(numbers.chunks(2).filter_map(parse_save_point));
         }
         points
     }
 
-    /// Why the setting in force is not known; `None` where it is, Redis' own default included.
+    /// Returns why the value of a setting is not known. `None` if it is known, which includes a
+    /// setting that keeps Redis's default.
     #[must_use]
     pub fn unknown(&self, name: &str) -> Option<Unknown> {
         let setting = self.setting(name);
-        if let Some(setting) = setting.filter(|setting| setting.open) {
+        if let Some(setting) = setting
+            && setting.open
+        {
             let why = format!(
                 "{name} is {:?}, which only the running container knows",
                 setting.values.join(" ")
             );
             return Some(Unknown { why, place: setting.place.clone() });
         }
-        let mut later = self
-            .anything
+
+        let overriding_line = self
+            .unknown_lines
             .iter()
-            .rev()
-            .filter(|(order, _)| setting.is_none_or(|setting| setting.order < *order));
-        later.next().map(|(_, unknown)| unknown.clone())
+            .rfind(|line| setting.is_none_or(|setting| setting.order < line.order))?;
+        Some(overriding_line.reason.clone())
     }
 
-    /// The names of the settings whose last line has other values than in `old`.
+    /// Returns the names of the settings whose last line has other values than in `old`.
     pub(crate) fn changed_since<'c>(&'c self, old: &'c Self) -> impl Iterator<Item = &'c str> {
-        let names = self
-            .settings
-            .keys()
-            .chain(old.settings.keys().filter(|name| !self.settings.contains_key(*name)));
-        names.map(String::as_str).filter(|name| {
-            self.setting(name).map(|new| &new.values) != old.setting(name).map(|old| &old.values)
-        })
+        let removed_names = old.names().filter(|name| !self.settings.contains_key(*name));
+        self.names()
+            .chain(removed_names)
+            .filter(|name| self.values_in_force(name) != old.values_in_force(name))
     }
 
-    /// Whether it has a line that may set anything.
+    fn values_in_force(&self, name: &str) -> Option<&[String]> {
+        self.setting(name).map(|setting| setting.values.as_slice())
+    }
+
+    /// Whether the configuration has an unknown part, which may set anything.
     pub(crate) fn has_unknown_lines(&self) -> bool {
-        !self.anything.is_empty()
+        !self.unknown_lines.is_empty()
     }
 
     /// Whether the certificate of a client names its ACL user, so that it needs no password.
@@ -150,29 +177,31 @@ impl Config {
         self.value("tls-auth-clients-user").is_some_and(|field| !field.eq_ignore_ascii_case("off"))
     }
 
-    /// The settings of one config or ACL file, without what it includes.
+    /// Parses one config or ACL file, without the files that it includes.
     pub(crate) fn of_text(text: &str) -> Self {
         let mut config = Self::default();
         config.read(text, &Place::of_file(""), false, &Guard::default(), &|_| None);
         config
     }
 
-    /// Notes that what follows may set anything.
+    /// Appends a part whose content is unknown, and which may therefore set anything.
     pub(super) fn doubt(&mut self, why: String, place: Place) {
-        self.lines += 1;
-        self.anything.push((self.lines, Unknown { why, place }));
+        self.line_count += 1;
+        let reason = Unknown { why, place };
+        self.unknown_lines.push(UnknownLine { order: self.line_count, reason });
     }
 
-    /// Adds a setting that is no line of a file.
+    /// Appends a setting that does not come from a line of a file.
     pub(super) fn put(&mut self, name: &str, value: &str, place: &Place) {
         self.add(name, &[value.to_owned()], place.clone());
     }
 
     fn add(&mut self, name: &str, values: &[String], place: Place) {
-        self.lines += 1;
+        self.line_count += 1;
         let open = values.iter().any(|value| is_open(value));
         let values = values.iter().map(|value| shown(value)).collect();
-        let setting = Setting { values, place, open, order: self.lines };
+        let setting = Setting { values, place, open, order: self.line_count };
+
         let name = match name.to_lowercase().as_str() {
             "slaveof" => "replicaof".to_owned(),
             other => other.replace("slave", "replica"),
@@ -180,84 +209,73 @@ impl Config {
         self.settings.entry(name).or_default().push(setting);
     }
 
-    /// Reads a text; `first` is the line above its first one. A missing include is noted; `open`
-    /// gives the content of a path.
+    /// Appends the lines of a text and of the files that it includes. A missing file is recorded.
+    ///
+    /// For the text of a file, `origin` is the line above its first line. For a command-line
+    /// argument, it is the location of that argument.
     pub(super) fn read(
         &mut self,
         text: &str,
-        first: &Place,
-        argument: bool,
+        origin: &Place,
+        is_argument: bool,
         guard: &Guard,
-        open: Open<'_>,
+        open_file: Open<'_>,
     ) {
         for (line_text, number) in text.lines().zip(1..) {
-            let mut words = split(line_text).into_iter();
+            let mut words = split_words(line_text).into_iter();
             let Some(name) = words.next() else { continue };
-            let line = if argument { first.line } else { first.line + number };
-            let place = Place { line, ..first.clone() };
-            let values: Vec<String> = words.collect();
+            let mut values: Vec<String> = words.collect();
+            let line = if is_argument { origin.line } else { origin.line + number };
+            let place = Place { line, ..origin.clone() };
+
             if name.eq_ignore_ascii_case("include") {
-                self.include(
-                    values.first().map(String::as_str).unwrap_or_default(),
-                    &place,
-                    guard,
-                    open,
-                );
+                let path = values.first().map(String::as_str).unwrap_or_default();
+                self.include(path, &place, guard, open_file);
                 continue;
             }
-            if is_open(&name) || !argument && name.starts_with("${") {
-                self.doubt(
-                    format!(
-                        "its configuration has a line {:?}, which only the running container knows",
-                        shown(line_text)
-                    ),
-                    place,
+
+            let name_is_placeholder = !is_argument && name.starts_with("${");
+            if is_open(&name) || name_is_placeholder {
+                let why = format!(
+                    "its configuration has a line {:?}, which only the running container knows",
+                    shown(line_text)
                 );
+                self.doubt(why, place);
                 continue;
             }
-            // Redis fills in no variable, so a deployment tool must. In a password the same letters
-            // may be meant as they are.
-            let is_template = |value: &str| {
-                !argument
-                    && value.contains("${")
-                    && !holds(&name, CREDENTIALS)
-                    && name != "sentinel"
-            };
-            let values: Vec<String> =
-                values
-                    .into_iter()
-                    .map(|value| {
-                        if is_template(&value) {
-                            value.replacen('$', &unknown(""), 1)
-                        } else {
-                            value
-                        }
-                    })
-                    .collect();
+
+            if !is_argument {
+                mark_placeholders(&name, &mut values);
+            }
             self.add(&name, &values, place);
         }
     }
 
-    /// Reads a file, or notes that it is not there.
-    pub(super) fn include(&mut self, path: &str, from: &Place, guard: &Guard, open: Open<'_>) {
-        // One refusal makes every setting unknown, also those of later lines.
-        if guard.check().is_ok()
-            && let Err(refused) = self.read_file(path, from, guard, open)
-        {
-            if refused == Refused::Cycle {
-                self.include_cycle = Some((shown(path), from.clone()));
-            }
-            self.anything.push((
-                usize::MAX,
-                Unknown {
-                    why: format!("its config file {} {refused}", shown(path)),
-                    place: from.clone(),
-                },
-            ));
+    /// Appends the lines of a file, or records why that is not possible. `named_at` is the location
+    /// that names the file.
+    pub(super) fn include(
+        &mut self,
+        path: &str,
+        named_at: &Place,
+        guard: &Guard,
+        open_file: Open<'_>,
+    ) {
+        if guard.check().is_err() {
+            return;
         }
+        let Err(refused) = self.read_file(path, named_at, guard, open_file) else { return };
+
+        if refused == Refused::Cycle {
+            self.include_cycle = Some((shown(path), named_at.clone()));
+        }
+
+        // One refusal makes every setting unknown, including those of later lines.
+        let why = format!("its config file {} {refused}", shown(path));
+        let reason = Unknown { why, place: named_at.clone() };
+        self.unknown_lines.push(UnknownLine { order: usize::MAX, reason });
     }
 
-    /// A file that includes itself, and the line that closes the circle.
+    /// Returns the path of a file that includes itself, and the line that closes the cycle.
     pub(crate) fn include_cycle(&self) -> Option<&(String, Place)> {
         self.include_cycle.as_ref()
     }
@@ -265,35 +283,35 @@ impl Config {
     fn read_file(
         &mut self,
         path: &str,
-        from: &Place,
+        named_at: &Place,
         guard: &Guard,
-        open: Open<'_>,
+        open_file: Open<'_>,
     ) -> Result<(), Refused> {
         let guard = guard.follow(path)?;
-        let Some(parts) = open(path) else {
-            self.doubt(
-                format!(
-                    "its configuration is in {}, which no file of these manifests holds",
-                    shown(path)
-                ),
-                from.clone(),
+        let Some(parts) = open_file(path) else {
+            let why = format!(
+                "its configuration is in {}, which no file of these manifests holds",
+                shown(path)
             );
-            self.missing.push((shown(path), from.clone()));
+            self.doubt(why, named_at.clone());
+            self.missing.push((shown(path), named_at.clone()));
             return Ok(());
         };
+
         guard.spend_texts(parts.iter().flat_map(|(text, _)| text.lines()))?;
         self.files.push(path.to_owned());
-        for (text, first) in parts {
-            if self.main_file.as_ref().is_none_or(|(length, _)| *length < text.len()) {
-                self.main_file =
-                    Some((text.len(), Place { line: first.line.max(1), ..first.clone() }));
+
+        for (text, origin) in parts {
+            if self.longest_file.as_ref().is_none_or(|longest| longest.length < text.len()) {
+                let start = Place { line: origin.line.max(1), ..origin.clone() };
+                self.longest_file = Some(LongestFile { length: text.len(), start });
             }
-            self.read(&text, &first, false, &guard, open);
+            self.read(&text, &origin, false, &guard, open_file);
         }
         Ok(())
     }
 
-    /// The line `sentinel NAME …` in force. The quorum is a part of `sentinel monitor`.
+    /// Returns the last line `sentinel NAME …`. The quorum is a part of `sentinel monitor`.
     pub(crate) fn sentinel_option(&self, name: &str) -> Option<&Setting> {
         let name = if name == "quorum" { "monitor" } else { name };
         self.settings("sentinel")
@@ -301,29 +319,52 @@ impl Config {
             .rfind(|setting| setting.values.first().is_some_and(|first| first == name))
     }
 
-    /// The line of a setting, or else the config file to add it to.
+    /// Returns the line of a setting, or else the config file to add it to.
     pub(crate) fn place_of(&self, name: &str) -> Option<Place> {
-        let written =
+        let setting =
             self.setting(&name.replace("slave", "replica")).or_else(|| self.sentinel_option(name));
-        written.map(|setting| &setting.place).or(self.main_file()).cloned()
+        match setting {
+            Some(setting) => Some(setting.place.clone()),
+            None => self.main_file().cloned(),
+        }
     }
 
+    /// Returns the start of the longest config file. `None` if no file was read.
     pub(crate) fn main_file(&self) -> Option<&Place> {
-        self.main_file.as_ref().map(|(_, place)| place)
+        self.longest_file.as_ref().map(|file| &file.start)
     }
 
-    /// The names of all settings.
+    /// Returns the names of all settings that are written.
     pub fn names(&self) -> impl Iterator<Item = &str> {
         self.settings.keys().map(String::as_str)
     }
 }
 
-/// A size as Redis reads it.
+fn parse_save_point(numbers: &[&str]) -> Option<(u64, u64)> {
+    let [seconds, changes] = numbers else { return None };
+    Some((seconds.parse().ok()?, changes.parse().ok()?))
+}
+
+/// Marks each value with a `${…}` as unknown. Redis expands no variables, so a deployment tool must
+/// fill these in.
+fn mark_placeholders(name: &str, values: &mut [String]) {
+    for value in values.iter_mut().filter(|value| value.contains("${")) {
+        // In a password, the same characters may be meant literally.
+        let may_be_password = holds(name, CREDENTIALS) || name == "sentinel";
+        if !may_be_password {
+            *value = value.replacen('$', &unknown(""), 1);
+        }
+    }
+}
+
+/// Parses a size such as `256mb` into bytes, as Redis does.
 #[must_use]
 pub fn bytes(text: &str) -> Option<u64> {
-    let lower = text.to_lowercase();
-    let end = lower.find(|c: char| !c.is_ascii_digit()).unwrap_or(lower.len());
-    let factor: u64 = match &lower[end..] {
+    let text = text.to_lowercase();
+    let unit_start = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
+    let (number, unit) = text.split_at(unit_start);
+
+    let factor: u64 = match unit {
         "" | "b" => 1,
         "k" => 1000,
         "kb" => 1 << 10,
@@ -333,72 +374,74 @@ pub fn bytes(text: &str) -> Option<u64> {
         "gb" => 1 << 30,
         _ => return None,
     };
-    lower[..end].parse::<u64>().ok()?.checked_mul(factor)
+    number.parse::<u64>().ok()?.checked_mul(factor)
 }
 
-/// The words of a line, as Redis splits it: quotes group, a line that begins with `#` is a comment,
-/// and only such a line.
-fn split(line: &str) -> Vec<String> {
+/// Splits a line into words as Redis does. Quotes group words, and `#` starts a comment only at the
+/// beginning of the line.
+fn split_words(line: &str) -> Vec<String> {
     let line = line.trim();
-    let mut words = Vec::new();
     if line.starts_with('#') {
-        return words;
+        return Vec::new();
     }
+
+    let mut words = Vec::new();
     let mut chars = line.chars().peekable();
     loop {
-        while chars.next_if(|c| c.is_whitespace()).is_some() {}
-        let Some(first) = chars.peek().copied() else { return words };
-        let mut word = String::new();
-        let quote = matches!(first, '"' | '\'').then_some(first);
-        if quote.is_some() {
-            chars.next();
+        while chars.next_if(|letter| letter.is_whitespace()).is_some() {}
+        if chars.peek().is_none() {
+            return words;
         }
-        while let Some(c) = chars.next() {
-            match (quote, c) {
-                (Some(quote), c) if c == quote => break,
-                (None, c) if c.is_whitespace() => break,
-                (Some(_), '\\') => word.extend(chars.next()),
-                // What a script leaves unknown is a part of one word, whatever is in its own text.
-                (_, OPEN) => {
-                    word.push(OPEN);
-                    for c in chars.by_ref() {
-                        word.push(c);
-                        if c == CLOSE {
-                            break;
-                        }
-                    }
-                }
-                (_, c) => word.push(c),
-            }
-        }
-        words.push(word);
+        words.push(read_word(&mut chars));
     }
 }
 
-/// A command line as the lines that Redis makes of it: each `--name` begins one, and what follows
-/// belongs to it.
+/// Consumes one word, and returns it without its quotes.
+fn read_word(chars: &mut Peekable<Chars<'_>>) -> String {
+    let quote = chars.next_if(|letter| matches!(letter, '"' | '\''));
+
+    let mut word = String::new();
+    while let Some(letter) = chars.next() {
+        match (quote, letter) {
+            (Some(quote), _) if letter == quote => break,
+            (None, _) if letter.is_whitespace() => break,
+            (Some(_), '\\') => word.extend(chars.next()),
+            // An unresolved part of a script stays in one word, even if it has spaces or quotes.
+            (_, OPEN) => {
+                word.push(OPEN);
+                for unresolved_letter in chars.by_ref() {
+                    word.push(unresolved_letter);
+                    if unresolved_letter == CLOSE {
+                        break;
+                    }
+                }
+            }
+            _ => word.push(letter),
+        }
+    }
+    word
+}
+
+/// Turns command-line arguments into config lines as Redis does. Each `--name` begins a line, and
+/// the arguments that follow are its values.
 pub(super) fn lines_of(arguments: &[(String, Place)]) -> Vec<(String, Place)> {
     let mut lines: Vec<(String, Place)> = Vec::new();
-    let mut has_value = true;
+    let mut expects_value = false;
+
     for (argument, place) in arguments {
-        match (argument.strip_prefix("--"), lines.last_mut()) {
-            (Some("sentinel"), _) => {}
-            (Some(option), _) => {
+        if let Some(option) = argument.strip_prefix("--") {
+            // `--sentinel` selects the mode, and is not a setting.
+            if option != "sentinel" {
                 lines.push((option.to_owned(), place.clone()));
-                has_value = option.contains(char::is_whitespace);
+                expects_value = !option.contains(char::is_whitespace);
             }
-            // In the place of an option it may be any number of them.
-            (None, _) if has_value && argument.starts_with(OPEN) => {
-                lines.push((argument.clone(), place.clone()));
-            }
-            (None, Some((line, _))) => {
-                line.push_str(&format!(
-                    " \"{}\"",
-                    argument.replace('\\', "\\\\").replace('"', "\\\"")
-                ));
-                has_value = true;
-            }
-            (None, None) => {}
+        } else if !expects_value && argument.starts_with(OPEN) {
+            // Where an option can stand, an unresolved argument may be any number of options.
+            lines.push((argument.clone(), place.clone()));
+        } else if let Some((line, _)) = lines.last_mut() {
+            let escaped = argument.replace('\\', "\\\\").replace('"', "\\\"");
+            line.push_str(&format!(" \"{escaped}\""));
+            expects_value = false;
         }
     }
     lines

@@ -1,4 +1,4 @@
-//! Where Redis keeps its data: the effective directory, and the volume behind it.
+//! Finds the volume behind a directory of a container, such as the data directory of Redis.
 
 use crate::manifest::{Container, Index, Object, ObjectKey, Place, Workload, json};
 use serde_json::Value;
@@ -6,42 +6,42 @@ use serde_json::Value;
 /// The default storage classes of kind, minikube, k3s, Docker Desktop and AKS.
 const USUAL_DEFAULT_CLASSES: [&str; 4] = ["standard", "local-path", "hostpath", "default"];
 
-/// What a directory of a container is kept on.
+/// The storage that holds a directory of a container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Volume {
-    /// A claim of this name; the object where the set has it.
+    /// A `PersistentVolumeClaim`.
     Claim {
         /// `spec.volumes[].persistentVolumeClaim.claimName`.
         name: String,
-        /// Its key; `None` where the set has no such claim.
+        /// The key of the claim. `None` if the manifest set has no such claim.
         object: Option<ObjectKey>,
     },
-    /// A claim template of a StatefulSet: a claim of its own for each pod.
+    /// A claim template of a StatefulSet, which gives each pod its own claim.
     Template {
         /// `spec.volumeClaimTemplates[].metadata.name`.
         name: String,
     },
-    /// Gone with the pod.
+    /// An `emptyDir`, which is deleted with the pod.
     EmptyDir {
-        /// It lives in memory.
+        /// Whether its medium is `Memory`.
         memory: bool,
     },
     /// A directory of the node.
     HostPath {
-        /// On the node.
+        /// The path on the node.
         path: String,
     },
-    /// A volume of another kind: `nfs`, `csi`, `configMap`.
+    /// A volume of another kind, such as `nfs`, `csi` or `configMap`.
     Other {
-        /// The field's name.
+        /// The name of the field that defines the volume.
         kind: String,
     },
     /// A mount that names no volume of the pod.
     Unknown {
-        /// The name that is mounted.
+        /// The volume name in the mount.
         name: String,
     },
-    /// Nothing is mounted there: the container's own layer, gone when the container is replaced.
+    /// Nothing is mounted there. The container's own layer is lost when the container is replaced.
     Container,
 }
 
@@ -52,13 +52,13 @@ impl Volume {
         "modules", "scripts", "secrets", "run", "sock", "socket", "sockets", "tmp",
     ];
 
-    /// Whether what is written there outlives the pod.
+    /// Whether files that are written to the volume outlive the pod.
     #[must_use]
     pub fn outlives_the_pod(&self) -> bool {
         match self {
             Self::Claim { .. } | Self::Template { .. } | Self::HostPath { .. } => true,
-            // Every kind that is not made for the pod and from the cluster's own objects is kept
-            // somewhere else: nfs, csi, vsphereVolume …
+            // Any kind that is neither created for the pod nor filled from the cluster's own
+            // objects is stored elsewhere: nfs, csi, vsphereVolume and so on.
             Self::Other { kind } => {
                 !self.is_read_only() && !matches!(kind.as_str(), "ephemeral" | "gitRepo")
             }
@@ -66,126 +66,125 @@ impl Volume {
         }
     }
 
-    /// Whether nothing can be written there: it shows files that others hold.
+    /// Whether the volume cannot be written, because it only shows the content of other objects.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
-        matches!(self, Self::Other { kind } if matches!(kind.as_str(), "configMap" | "secret" | "projected" | "downwardAPI" | "image"))
+        let Self::Other { kind } = self else { return false };
+        matches!(kind.as_str(), "configMap" | "secret" | "projected" | "downwardAPI" | "image")
     }
 }
 
-/// The directory that Redis writes to.
+/// The directory that Redis writes to, and the volume that holds it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Data {
-    /// Absolute, within the container.
+    /// The absolute path in the container.
     pub dir: String,
-    /// What it is kept on.
+    /// The volume that holds the directory.
     pub volume: Volume,
-    /// The mount's path; empty without a mount.
+    /// The path at which that volume is mounted. Empty if there is no mount.
     pub mount_path: String,
-    /// The pointer to the mount in the workload; empty without a mount.
+    /// The JSON pointer to the mount in the workload. Empty if there is no mount.
     pub mount: String,
-    /// Where the mount stands, else where the container does.
+    /// The location of the mount, or else of the container.
     pub place: Place,
-    /// Mounts below the directory, each with what it is kept on: only what lies under them is kept
-    /// there.
+    /// The path and volume of each mount below the directory. Such a volume holds only the files
+    /// under its own path.
     pub below: Vec<(String, Volume)>,
 }
 
-/// Finds what is behind a directory of a container.
+/// Finds the volume that holds a directory of a container, and the mounts below that directory.
 pub(super) fn behind(set: &Index<'_>, container: &Container<'_>, dir: String) -> Data {
     let owner = container.workload.object;
-    let place = owner.place_of(&container.pointer);
     let mut data = Data {
         dir,
         volume: Volume::Container,
         mount_path: String::new(),
         mount: String::new(),
-        place,
+        place: owner.place_of(&container.pointer),
         below: Vec::new(),
     };
-    for (at, mount) in container.items("volumeMounts") {
-        let text = |key: &str| mount.get(key).and_then(Value::as_str).unwrap_or_default();
-        let path = clean(text("mountPath"));
-        if is_within(&data.dir, &path) {
+
+    for (pointer, mount) in container.items("volumeMounts") {
+        let field = |key: &str| mount.get(key).and_then(Value::as_str).unwrap_or_default();
+        let mount_path = clean(field("mountPath"));
+        if is_within(&data.dir, &mount_path) {
             // The deepest mount above the directory holds it.
-            if data.mount_path.len() < path.len() {
-                let volume = volume(set, container, text("name"));
-                data = Data {
-                    volume,
-                    mount_path: path,
-                    place: owner.place_of(&at),
-                    mount: at,
-                    ..data
-                };
+            if data.mount_path.len() < mount_path.len() {
+                data.volume = volume_named(set, container, field("name"));
+                data.mount_path = mount_path;
+                data.place = owner.place_of(&pointer);
+                data.mount = pointer;
             }
-        } else if is_within(&path, &data.dir) {
-            data.below.push((path, volume(set, container, text("name"))));
+        } else if is_within(&mount_path, &data.dir) {
+            data.below.push((mount_path, volume_named(set, container, field("name"))));
         }
     }
     data
 }
 
-fn volume(set: &Index<'_>, container: &Container<'_>, name: &str) -> Volume {
+/// Classifies the volume or claim template of this name in the container's pod.
+fn volume_named(set: &Index<'_>, container: &Container<'_>, name: &str) -> Volume {
     if container.workload.claim_template(name).is_some() {
         return Volume::Template { name: name.to_owned() };
     }
     let Some((_, volume)) = container.workload.volume(name) else {
         return Volume::Unknown { name: name.to_owned() };
     };
-    let text = |pointer: &str| volume.pointer(pointer).and_then(Value::as_str);
-    if let Some(claim) = text("/persistentVolumeClaim/claimName") {
-        let namespace = container.workload.object.namespace().to_owned();
+
+    let text_at = |pointer: &str| volume.pointer(pointer).and_then(Value::as_str);
+    if let Some(claim_name) = text_at("/persistentVolumeClaim/claimName") {
         let key = ObjectKey {
             kind: "PersistentVolumeClaim".to_owned(),
-            namespace,
-            name: claim.to_owned(),
+            namespace: container.workload.object.namespace().to_owned(),
+            name: claim_name.to_owned(),
         };
-        let object = set.get(&key).is_some().then_some(key);
-        return Volume::Claim { name: claim.to_owned(), object };
+        let object = if set.get(&key).is_some() { Some(key) } else { None };
+        return Volume::Claim { name: claim_name.to_owned(), object };
     }
-    if let Some(path) = text("/hostPath/path") {
+    if let Some(path) = text_at("/hostPath/path") {
         return Volume::HostPath { path: path.to_owned() };
     }
-    match volume
+
+    let source = volume
         .as_object()
-        .into_iter()
-        .flatten()
-        .find(|(key, value)| *key != "name" && !value.is_null())
-    {
+        .and_then(|fields| fields.iter().find(|(key, value)| *key != "name" && !value.is_null()));
+    match source {
+        // Kubernetes makes a volume without a source an `emptyDir`.
         None => Volume::EmptyDir { memory: false },
-        Some((key, value)) if key == "emptyDir" => Volume::EmptyDir {
-            memory: value.get("medium").and_then(Value::as_str) == Some("Memory"),
+        Some((kind, options)) if kind == "emptyDir" => Volume::EmptyDir {
+            memory: options.get("medium").and_then(Value::as_str) == Some("Memory"),
         },
-        Some((key, _)) => Volume::Other { kind: key.clone() },
+        Some((kind, _)) => Volume::Other { kind: kind.clone() },
     }
 }
 
 impl Container<'_> {
-    /// The volume behind a path, in words, if it may have files before the manifests are applied.
+    /// Describes the volume behind a path if it may already have files before the manifests are
+    /// applied. Returns `None` for any other volume.
     pub(super) fn outside_volume(&self, set: &Index<'_>, path: &str) -> Option<String> {
-        let object = self.workload.object;
         let data = behind(set, self, clean(path));
         let source = match &data.volume {
             Volume::HostPath { path } => format!("hostPath {path}"),
             Volume::Other { kind } if data.volume.outlives_the_pod() => kind.clone(),
             Volume::Claim { name, object: None } => format!("claim {name}, which is in no file"),
             Volume::Claim { name, object: Some(key) } => {
-                prepared_volume(set, &set.get(key)?.json, name)?
+                describe_existing_volume(set, &set.get(key)?.json, name)?
             }
-            Volume::Template { name } => prepared_volume(
-                set,
-                self.workload.claim_template(name)?.1,
-                &format!("{name}-{}-0", object.name()),
-            )?,
+            Volume::Template { name } => {
+                let (_, template) = self.workload.claim_template(name)?;
+                describe_existing_volume(set, template, &first_claim_name(&self.workload, name))?
+            }
             _ => return None,
         };
-        Some(format!("{} ({source})", object.str_at(&format!("{}/name", data.mount))?))
+
+        let volume_name = self.workload.object.str_at(&format!("{}/name", data.mount))?;
+        Some(format!("{volume_name} ({source})"))
     }
 }
 
 impl Object {
-    /// Whether it is a `PersistentVolume` that is another directory on each node, and keeps no pod
-    /// on one of them.
+    /// Whether the object is a hostPath `PersistentVolume` without node affinity. It is then a
+    /// different directory on each node, and keeps no pod on one node.
     pub(crate) fn is_unpinned_host_path(&self) -> bool {
         self.kind() == "PersistentVolume"
             && self.at("/spec/hostPath/path").is_some()
@@ -194,68 +193,81 @@ impl Object {
 }
 
 impl Data {
-    /// Whether it is on a hostPath of the pod, or on a claim that may bind one without node
-    /// affinity.
+    /// Whether the directory is on a hostPath of the pod, or on a claim that may bind a hostPath
+    /// without node affinity.
     pub(crate) fn may_be_on_host_path(&self, set: &Index<'_>, workload: &Workload<'_>) -> bool {
-        let claim = match &self.volume {
-            Volume::HostPath { .. } => return true,
+        match &self.volume {
+            Volume::HostPath { .. } => true,
             Volume::Claim { name, object: Some(key) } => {
-                set.get(key).map(|claim| (&claim.json, name.clone()))
+                set.get(key).is_some_and(|claim| may_bind_host_path(set, &claim.json, name))
             }
-            Volume::Template { name } => workload
-                .claim_template(name)
-                .map(|(_, template)| (template, format!("{name}-{}-0", workload.object.name()))),
-            _ => None,
-        };
-        let Some((claim, name)) = claim else { return false };
-        set.all
-            .of_kind("PersistentVolume")
-            .any(|volume| volume.is_unpinned_host_path() && may_bind(claim, &name, volume))
+            Volume::Template { name } => {
+                let Some((_, template)) = workload.claim_template(name) else { return false };
+                may_bind_host_path(set, template, &first_claim_name(workload, name))
+            }
+            _ => false,
+        }
     }
 }
 
-/// A claim without a class gets the cluster's default, which the files do not show.
-fn may_bind(claim: &Value, name: &str, volume: &Object) -> bool {
-    let named = json::text(claim, "/spec/volumeName");
-    if !named.is_empty() {
-        return named == volume.name();
+/// Returns the name of the claim that a claim template gives the first pod of a StatefulSet.
+fn first_claim_name(workload: &Workload<'_>, template_name: &str) -> String {
+    format!("{template_name}-{}-0", workload.object.name())
+}
+
+fn may_bind_host_path(set: &Index<'_>, claim: &Value, claim_name: &str) -> bool {
+    set.all
+        .of_kind("PersistentVolume")
+        .any(|volume| volume.is_unpinned_host_path() && may_bind(claim, claim_name, volume))
+}
+
+fn may_bind(claim: &Value, claim_name: &str, volume: &Object) -> bool {
+    let requested_volume = json::text(claim, "/spec/volumeName");
+    if !requested_volume.is_empty() {
+        return requested_volume == volume.name();
     }
-    if let Some(reserved) = volume.str_at("/spec/claimRef/name") {
-        return reserved == name;
+    if let Some(reserved_for) = volume.str_at("/spec/claimRef/name") {
+        return reserved_for == claim_name;
     }
 
-    let offered = json::text(&volume.json, "/spec/storageClassName");
+    let volume_class = json::text(&volume.json, "/spec/storageClassName");
     match claim["spec"]["storageClassName"].as_str() {
-        Some(class) => class == offered,
-        None => offered.is_empty() || USUAL_DEFAULT_CLASSES.contains(&offered),
+        Some(claim_class) => claim_class == volume_class,
+        // A claim without a class gets the cluster's default, which the files do not show.
+        None => volume_class.is_empty() || USUAL_DEFAULT_CLASSES.contains(&volume_class),
     }
 }
 
-/// The existing volume that a claim of this name gets; `None` if a provisioner makes an empty one.
-fn prepared_volume(set: &Index<'_>, claim: &Value, name: &str) -> Option<String> {
-    let named = json::text(claim, "/spec/volumeName");
-    if !named.is_empty() {
-        return Some(format!("PersistentVolume {named}"));
+/// Describes the existing volume that a claim binds. `None` if a provisioner creates an empty one.
+fn describe_existing_volume(set: &Index<'_>, claim: &Value, claim_name: &str) -> Option<String> {
+    let requested_volume = json::text(claim, "/spec/volumeName");
+    if !requested_volume.is_empty() {
+        return Some(format!("PersistentVolume {requested_volume}"));
     }
 
     let class = claim["spec"]["storageClassName"].as_str();
     for volume in set.all.of_kind("PersistentVolume") {
-        let has_class =
-            json::text(&volume.json, "/spec/storageClassName") == class.unwrap_or_default();
-        if volume.str_at("/spec/claimRef/name").map_or(has_class, |reserved| reserved == name) {
+        let is_match = match volume.str_at("/spec/claimRef/name") {
+            Some(reserved_for) => reserved_for == claim_name,
+            None => json::text(&volume.json, "/spec/storageClassName") == class.unwrap_or_default(),
+        };
+        if is_match {
             return Some(format!("PersistentVolume {}", volume.name()));
         }
     }
-    (class == Some("")).then(|| "a PersistentVolume that is in no file".to_owned())
+
+    // An empty class turns dynamic provisioning off.
+    if class == Some("") { Some("a PersistentVolume that is in no file".to_owned()) } else { None }
 }
 
-/// Without a slash at the end, and without `.` and double slashes.
+/// Returns the path with a leading slash, and without `.`, double slashes and a trailing slash.
 pub(super) fn clean(path: &str) -> String {
     let parts: Vec<&str> =
         path.split('/').filter(|part| !part.is_empty() && *part != ".").collect();
     format!("/{}", parts.join("/"))
 }
 
+/// Whether the path `inner` is the directory `outer`, or lies below it.
 fn is_within(inner: &str, outer: &str) -> bool {
     outer == "/"
         || inner == outer

@@ -1,4 +1,5 @@
-//! Files that a container finds at its start: mounted ones, and those that scripts have written.
+//! Models the files that a container finds at its start: mounted ones, and those that the scripts
+//! of its pod have written.
 
 use super::mounted::{self, File};
 use crate::{
@@ -7,88 +8,99 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
-/// Parts of a file or of what a command prints, each with the place of the line above its first.
+/// The content of a file or the output of a command, in parts that come from different locations.
+/// Each part has the location of the line above its first line.
 pub(super) type Parts = Vec<(String, Place)>;
 
-/// What the scripts of a pod have written: by volume and path within it, or by container and path.
+/// The files that the scripts of a pod have written, by [`Disk::key`].
 pub(super) type Written = BTreeMap<String, Parts>;
 
 /// The files as one container sees them.
 pub(super) struct Disk<'d> {
-    /// `None` for a script that is read by itself.
+    /// `None` for a script that is read without a container.
     pub(super) container: Option<&'d Container<'d>>,
     pub(super) mounted: &'d [File],
     pub(super) written: &'d mut Written,
 }
 
 impl Disk<'_> {
-    /// The file at a path, or all that a pattern such as `/etc/redis/*.conf` stands for, in
-    /// alphabetical order.
+    /// Returns the content of the file at a path, or `None` if there is no such file. For a pattern
+    /// such as `/etc/redis/*.conf`, it joins the mounted files that match, in alphabetical order.
     pub(super) fn open(&self, path: &str) -> Option<Parts> {
-        if path.contains(['*', '?']) {
-            let pattern = Glob::shell(path);
-            let mut paths: Vec<&str> = self
-                .mounted
-                .iter()
-                .map(|file| file.path.as_str())
-                .filter(|file| pattern.matches(file))
-                .collect();
-            paths.sort_unstable();
-            return Some(paths.into_iter().filter_map(|path| self.file(path)).flatten().collect());
+        if !path.contains(['*', '?']) {
+            return self.content(path);
         }
-        self.file(path)
+
+        let pattern = Glob::shell(path);
+        let mut paths: Vec<&str> = self
+            .mounted
+            .iter()
+            .map(|file| file.path.as_str())
+            .filter(|path| pattern.matches(path))
+            .collect();
+        paths.sort_unstable();
+        Some(paths.into_iter().filter_map(|path| self.content(path)).flatten().collect())
     }
 
-    fn file(&self, path: &str) -> Option<Parts> {
+    fn content(&self, path: &str) -> Option<Parts> {
         if let Some(written) = self.written.get(&self.key(path)) {
             return Some(written.clone());
         }
-        self.mounted
-            .iter()
-            .find(|file| file.path == path)
-            .map(|file| vec![(file.content.clone(), file.place.clone())])
+
+        let file = self.mounted.iter().find(|file| file.path == path)?;
+        Some(vec![(file.content.clone(), file.place.clone())])
     }
 
     pub(super) fn write(&mut self, path: &str, parts: Parts, appends: bool) {
-        let before = self.open(path).filter(|_| appends).unwrap_or_default();
-        self.written.insert(self.key(path), before.into_iter().chain(parts).collect());
+        let mut content = if appends { self.open(path).unwrap_or_default() } else { Parts::new() };
+        content.extend(parts);
+        self.written.insert(self.key(path), content);
     }
 
-    /// `cp SOURCE TARGET`; either may be a folder.
+    /// Models `cp SOURCE TARGET`. Either may be a folder.
     pub(super) fn copy(&mut self, source: &str, target: &str, guard: &Guard) {
-        let Ok(guard) = &guard.follow((source, target)) else { return };
-        let name = |path: &str| path.rsplit('/').next().unwrap_or_default().to_owned();
-        let folder = target.trim_end_matches('/');
-        if let Some(from) = source.strip_suffix("/*").or_else(|| source.strip_suffix("/.")) {
-            let all: Vec<&File> = self
-                .mounted
-                .iter()
-                .filter(|file| {
-                    file.path.strip_prefix(from).is_some_and(|rest| rest.starts_with('/'))
-                })
-                .collect();
-            for file in all {
-                self.copy(&file.path, &format!("{folder}/"), guard);
+        let Ok(guard) = guard.follow((source, target)) else { return };
+        let target_folder = target.trim_end_matches('/');
+
+        let source_folder = source.strip_suffix("/*").or_else(|| source.strip_suffix("/."));
+        if let Some(source_folder) = source_folder {
+            let files = self.mounted;
+            for file in files.iter().filter(|file| is_in_folder(&file.path, source_folder)) {
+                self.copy(&file.path, &format!("{target_folder}/"), &guard);
             }
             return;
         }
-        let is_folder =
-            target.ends_with('/') || (name(source).contains('.') && !name(target).contains('.'));
-        let target =
-            if is_folder { format!("{folder}/{}", name(source)) } else { target.to_owned() };
-        if let Some(parts) = self
-            .open(source)
-            .filter(|parts| guard.spend_texts(parts.iter().map(|(text, _)| text.as_str())).is_ok())
-        {
-            self.write(&target, parts, false);
+
+        // If only the source has an extension, the target is taken for a folder.
+        let source_name = file_name(source);
+        let drops_extension = source_name.contains('.') && !file_name(target).contains('.');
+        let target_path = if target.ends_with('/') || drops_extension {
+            format!("{target_folder}/{source_name}")
+        } else {
+            target.to_owned()
+        };
+
+        let Some(parts) = self.open(source) else { return };
+        if guard.spend_texts(parts.iter().map(|(text, _)| text.as_str())).is_ok() {
+            self.write(&target_path, parts, false);
         }
     }
 
+    /// Identifies a file within the pod: by its volume and the path within that volume, or else by
+    /// its container and path.
     fn key(&self, path: &str) -> String {
         let Some(container) = self.container else { return path.to_owned() };
         match mounted::volume_of(container, path) {
-            Some((volume, _, within)) => format!("volume {volume}: {within}"),
+            Some((volume, _, path_in_volume)) => format!("volume {volume}: {path_in_volume}"),
             None => format!("{}: {path}", container.pointer),
         }
     }
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or_default()
+}
+
+fn is_in_folder(path: &str, folder: &str) -> bool {
+    path.strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
 }

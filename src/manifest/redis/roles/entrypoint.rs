@@ -1,4 +1,5 @@
-//! What the entry points of known images make of a container's arguments and variables.
+//! Models how the entry points of known images turn a container's arguments and variables into a
+//! server command and settings.
 
 use super::{Config, Variable, disk::Disk, mounted::File, script::Word, unresolved::unknown};
 use crate::manifest::{Container, Family, Place, object::guard::Guard};
@@ -6,114 +7,163 @@ use crate::manifest::{Container, Family, Place, object::guard::Guard};
 /// The file that Redis Stack reads if it is mounted.
 const STACK_CONFIG: &str = "/redis-stack.conf";
 
-/// A container's command after its entry point.
+/// The command that a container runs, after the image's entry point has changed it.
 pub(super) struct Entered {
     pub(super) words: Vec<Word>,
-    /// The image chooses the server's settings: by Bitnami's scripts, or in a way that is unknown.
+    /// Whether the image chooses the server's settings, by Bitnami's scripts or in an unknown way.
     pub(super) configures: bool,
 }
 
-/// The variables of a container, by their names without `REDIS_` or `VALKEY_`.
-struct Variables<'v> {
-    all: &'v [Variable],
+/// The variables that configure an image, looked up by their names without `REDIS_` or `VALKEY_`.
+struct ImageVariables<'v> {
+    environment: &'v [Variable],
     prefix: &'static str,
 }
 
-impl<'v> Variables<'v> {
-    fn of(container: &Container<'_>, all: &'v [Variable]) -> Self {
-        Self {
-            all,
-            prefix: if container.image().base().starts_with("valkey") {
-                "VALKEY_"
-            } else {
-                "REDIS_"
-            },
-        }
+impl<'v> ImageVariables<'v> {
+    fn new(container: &Container<'_>, environment: &'v [Variable]) -> Self {
+        let is_valkey = container.image().base().starts_with("valkey");
+        Self { environment, prefix: if is_valkey { "VALKEY_" } else { "REDIS_" } }
     }
 
-    /// A value that is not empty, with its line. One that comes from a file or from outside the
-    /// manifests is unknown.
+    fn find(&self, name: &str) -> Option<&'v Variable> {
+        self.environment
+            .iter()
+            .find(|variable| variable.name.strip_prefix(self.prefix) == Some(name))
+    }
+
+    /// Returns the value of a variable with its location, or `None` if it is unset or empty. A
+    /// value that comes from a file (`NAME_FILE`) or from outside the manifests is marked unknown.
     fn get(&self, name: &str) -> Option<Word> {
-        let named = |name: &str| {
-            self.all.iter().find(|variable| variable.name.strip_prefix(self.prefix) == Some(name))
-        };
-        let (variable, value) = match named(&format!("{name}_FILE")) {
-            Some(file) => (file, None),
-            None => named(name).map(|variable| (variable, variable.value.clone()))?,
-        };
-        Some((value.unwrap_or_else(|| unknown(&variable.name)), variable.place.clone()))
-            .filter(|(value, _)| !value.is_empty())
+        if let Some(file_variable) = self.find(&format!("{name}_FILE")) {
+            return Some((unknown(&file_variable.name), file_variable.place.clone()));
+        }
+
+        let variable = self.find(name)?;
+        let value = variable.value.clone().unwrap_or_else(|| unknown(&variable.name));
+        if value.is_empty() { None } else { Some((value, variable.place.clone())) }
     }
 
+    /// Splits the value of a variable into command-line arguments.
     fn flags(&self, name: &str) -> Vec<Word> {
         let Some((flags, place)) = self.get(name) else { return Vec::new() };
-        let words = flags
+        flags
             .split_whitespace()
-            .map(|word| if matches!(word, "\"\"" | "''") { "" } else { word });
-        words.map(|word| (word.to_owned(), place.clone())).collect()
+            .map(|word| if matches!(word, "\"\"" | "''") { "" } else { word })
+            .map(|word| (word.to_owned(), place.clone()))
+            .collect()
+    }
+
+    /// Returns `MASTER_NAME`, or else `PRIMARY_NAME`.
+    fn get_for_master(&self, name: &str) -> Option<Word> {
+        self.get(&format!("MASTER_{name}")).or_else(|| self.get(&format!("PRIMARY_{name}")))
     }
 }
 
 /// Applies the image's entry point to `words`, which are the container's `command` and `args`.
-/// `server` is the program that the image starts.
+/// `server` is the program that the image starts, or `None` if it is not a Redis image.
 pub(super) fn enter(
     container: &Container<'_>,
-    mut words: Vec<Word>,
+    words: Vec<Word>,
     server: Option<&str>,
     environment: &[Variable],
     files: &[File],
 ) -> Entered {
-    let (variables, place) = (
-        Variables::of(container, environment),
-        container.workload.object.place_of(&container.pointer),
-    );
-    let by_image = container.items("command").next().is_none();
-    let first = words.first().map(|(word, _)| word.clone());
-    let has_no_program = by_image
-        && first.as_ref().is_none_or(|first| first.starts_with('-') || first.ends_with(".conf"));
     let Some(server) = server else { return Entered { words, configures: false } };
-    let own = |word: &str| (word.to_owned(), place.clone());
+
+    let is_overridden = container.items("command").next().is_some();
+    let first_word = words.first().map(|(word, _)| word.as_str());
+    let names_program =
+        first_word.is_some_and(|word| !word.starts_with('-') && !word.ends_with(".conf"));
+    let calls_stack_script = first_word == Some("/entrypoint.sh");
+    let entry_point = ImageEntryPoint {
+        server,
+        variables: ImageVariables::new(container, environment),
+        place: container.workload.object.place_of(&container.pointer),
+        is_overridden,
+        supplies_program: !is_overridden && !names_program,
+    };
+
     match container.image().family() {
-        Some(Family::Stack) if has_no_program || first.as_deref() == Some("/entrypoint.sh") => {
-            let file =
-                files.iter().any(|file| file.path == STACK_CONFIG).then(|| own(STACK_CONFIG));
-            let directory = variables.get("DATA_DIR").unwrap_or_else(|| own("/data"));
-            let fixed = [own("--dir"), directory, own("--protected-mode"), own("no")];
-            let given = words.into_iter().skip(usize::from(!has_no_program));
-            Entered {
-                words: [own(server)]
-                    .into_iter()
-                    .chain(file)
-                    .chain(fixed)
-                    .chain(variables.flags("ARGS"))
-                    .chain(given)
-                    .collect(),
-                configures: false,
-            }
+        Some(Family::Stack) if entry_point.supplies_program || calls_stack_script => {
+            entry_point.stack_command(words, files)
         }
-        Some(Family::Bitnami) => {
-            let entered = usize::from(first.is_some_and(|first| first.ends_with("/entrypoint.sh")));
-            let runs = (by_image || entered == 1)
-                && words.get(entered).is_some_and(|(word, _)| word.ends_with("run.sh"));
-            if runs || has_no_program {
-                words.splice(
-                    ..if runs { entered + 1 } else { 0 },
-                    [own(server)].into_iter().chain(variables.flags("EXTRA_FLAGS")),
-                );
-            }
-            Entered { words, configures: runs || has_no_program }
-        }
-        family => {
-            words.splice(..0, has_no_program.then(|| own(server)));
-            if family == Some(Family::Valkey) && by_image {
-                words.extend(variables.flags("EXTRA_FLAGS"));
-            }
-            Entered { words, configures: has_no_program && family.is_none() }
-        }
+        Some(Family::Bitnami) => entry_point.bitnami_command(words),
+        family => entry_point.ordinary_command(words, family),
     }
 }
 
-/// The settings that an image makes before it reads its arguments.
+/// The entry point of a Redis image, as one container uses it.
+struct ImageEntryPoint<'e> {
+    /// The program that the image starts.
+    server: &'e str,
+    variables: ImageVariables<'e>,
+    /// The location of the container, which is given to the words that the entry point adds.
+    place: Place,
+    /// Whether the container replaces the entry point with its own `command`.
+    is_overridden: bool,
+    /// Whether the container gives only options or a config file, or nothing at all.
+    supplies_program: bool,
+}
+
+impl ImageEntryPoint<'_> {
+    fn word(&self, text: &str) -> Word {
+        (text.to_owned(), self.place.clone())
+    }
+
+    fn stack_command(&self, given: Vec<Word>, files: &[File]) -> Entered {
+        let mut words = vec![self.word(self.server)];
+        if files.iter().any(|file| file.path == STACK_CONFIG) {
+            words.push(self.word(STACK_CONFIG));
+        }
+
+        let data_directory = self.variables.get("DATA_DIR").unwrap_or_else(|| self.word("/data"));
+        words.extend([self.word("--dir"), data_directory]);
+        words.extend([self.word("--protected-mode"), self.word("no")]);
+        words.extend(self.variables.flags("ARGS"));
+
+        // If the container names a program, that is the entry point script itself.
+        let script_words = if self.supplies_program { 0 } else { 1 };
+        words.extend(given.into_iter().skip(script_words));
+        Entered { words, configures: false }
+    }
+
+    /// Replaces Bitnami's `entrypoint.sh` and `run.sh` with the server that they start.
+    fn bitnami_command(&self, given: Vec<Word>) -> Entered {
+        let calls_entry_point =
+            given.first().is_some_and(|(word, _)| word.ends_with("/entrypoint.sh"));
+        let program_position = usize::from(calls_entry_point);
+        let program_is_run_script =
+            given.get(program_position).is_some_and(|(word, _)| word.ends_with("run.sh"));
+        let entry_point_runs = !self.is_overridden || calls_entry_point;
+
+        let script_words = if entry_point_runs && program_is_run_script {
+            program_position + 1
+        } else if self.supplies_program {
+            0
+        } else {
+            return Entered { words: given, configures: false };
+        };
+
+        let mut words = vec![self.word(self.server)];
+        words.extend(self.variables.flags("EXTRA_FLAGS"));
+        words.extend(given.into_iter().skip(script_words));
+        Entered { words, configures: true }
+    }
+
+    /// Models the official images. An unknown image is assumed to start the server in the same way.
+    fn ordinary_command(&self, mut words: Vec<Word>, family: Option<Family>) -> Entered {
+        if self.supplies_program {
+            words.insert(0, self.word(self.server));
+        }
+        if family == Some(Family::Valkey) && !self.is_overridden {
+            words.extend(self.variables.flags("EXTRA_FLAGS"));
+        }
+        Entered { words, configures: self.supplies_program && family.is_none() }
+    }
+}
+
+/// Adds the settings that an image makes before the server reads its arguments.
 pub(super) fn configure(
     container: &Container<'_>,
     environment: &[Variable],
@@ -123,68 +173,72 @@ pub(super) fn configure(
     let image = container.image();
     let place = container.workload.object.place_of(&format!("{}/image", container.pointer));
     if image.family() != Some(Family::Bitnami) {
-        return config.doubt(format!("the image {image} may bring its own configuration"), place);
+        config.doubt(format!("the image {image} may bring its own configuration"), place);
+        return;
     }
-    let variables = Variables::of(container, environment);
+
+    // A config file in `mounted-etc` replaces all of Bitnami's own settings.
     let product = image.base().split('-').next().unwrap_or_default();
-    let mounted = |name: &str| {
-        Some(format!("/opt/bitnami/{product}/mounted-etc/{name}.conf"))
-            .filter(|path| disk.open(path).is_some())
-    };
-    let replaced = Some(format!("/opt/bitnami/{product}/etc/{product}.conf"))
-        .filter(|path| disk.open(path).is_some());
-    if let Some(file) = mounted(product) {
-        return config.include(&file, &place, &Guard::default(), &|path| disk.open(path));
+    let mounted_path = |name: &str| format!("/opt/bitnami/{product}/mounted-etc/{name}.conf");
+    if include_if_present(&mounted_path(product), disk, &place, config) {
+        return;
     }
-    match replaced {
-        Some(file) => config.include(&file, &place, &Guard::default(), &|path| disk.open(path)),
-        None => {
-            config.put("dir", &format!("/bitnami/{product}/data"), &place);
-            config.put("save", "", &place);
-        }
+
+    let default_path = format!("/opt/bitnami/{product}/etc/{product}.conf");
+    let is_default_replaced = include_if_present(&default_path, disk, &place, config);
+    if !is_default_replaced {
+        config.put("dir", &format!("/bitnami/{product}/data"), &place);
+        config.put("save", "", &place);
     }
-    of_bitnami(&variables, &place, config);
+
+    config.put("appendonly", "yes", &place);
+    apply_bitnami_variables(&ImageVariables::new(container, environment), config);
     if image.base().ends_with("-cluster") {
         config.put("cluster-enabled", "yes", &place);
     }
-    if let Some(file) = mounted("overrides") {
-        config.include(&file, &place, &Guard::default(), &|path| disk.open(path));
-    }
+
+    include_if_present(&mounted_path("overrides"), disk, &place, config);
 }
 
-fn of_bitnami(variables: &Variables<'_>, image: &Place, config: &mut Config) {
-    config.put("appendonly", "yes", image);
-    let is_replica = variables
-        .get("REPLICATION_MODE")
-        .map(|(mode, _)| ["slave", "replica"].contains(&mode.as_str()));
-    let of_master = |name: &str| {
-        variables
-            .get(&format!("MASTER_{name}"))
-            .or_else(|| variables.get(&format!("PRIMARY_{name}")))
-    };
-    let settings = [
-        (
-            "port",
-            variables
-                .get("PORT_NUMBER")
-                .or_else(|| variables.get("SENTINEL_PORT_NUMBER").filter(|_| is_replica.is_none())),
-        ),
+/// Reads a config file if the container has it. Returns whether it has.
+fn include_if_present(path: &str, disk: &Disk<'_>, named_at: &Place, config: &mut Config) -> bool {
+    let is_present = disk.open(path).is_some();
+    if is_present {
+        config.include(path, named_at, &Guard::default(), &|path| disk.open(path));
+    }
+    is_present
+}
+
+/// Adds the settings that Bitnami's scripts derive from variables.
+fn apply_bitnami_variables(variables: &ImageVariables<'_>, config: &mut Config) {
+    let replication_mode = variables.get("REPLICATION_MODE").map(|(mode, _)| mode);
+
+    let mut port = variables.get("PORT_NUMBER");
+    if port.is_none() && replication_mode.is_none() {
+        port = variables.get("SENTINEL_PORT_NUMBER");
+    }
+    let save_points =
+        variables.get("RDB_POLICY").map(|(policy, place)| (policy.replace('#', " "), place));
+
+    let mut settings = vec![
+        ("port", port),
         ("appendonly", variables.get("AOF_ENABLED")),
-        (
-            "save",
-            variables.get("RDB_POLICY").map(|(policy, place)| (policy.replace('#', " "), place)),
-        ),
+        ("save", save_points),
         ("requirepass", variables.get("PASSWORD")),
         ("aclfile", variables.get("ACLFILE")),
-        (
-            "masterauth",
-            is_replica.and_then(|is_replica| {
-                if is_replica { of_master("PASSWORD") } else { variables.get("PASSWORD") }
-            }),
-        ),
-        ("replicaof", of_master("HOST").filter(|_| is_replica == Some(true))),
     ];
+    match replication_mode.as_deref() {
+        Some("slave" | "replica") => {
+            settings.push(("masterauth", variables.get_for_master("PASSWORD")));
+            settings.push(("replicaof", variables.get_for_master("HOST")));
+        }
+        Some(_) => settings.push(("masterauth", variables.get("PASSWORD"))),
+        None => {}
+    }
+
     for (name, value) in settings {
-        value.iter().for_each(|(value, place)| config.put(name, value, place));
+        if let Some((value, place)) = value {
+            config.put(name, &value, &place);
+        }
     }
 }

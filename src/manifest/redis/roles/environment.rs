@@ -1,4 +1,5 @@
-//! The environment of a container as Kubernetes would make it, and where each value is written.
+//! Builds the environment of a container as Kubernetes would, and records where each value is
+//! written.
 
 use super::unresolved::unknown;
 use crate::manifest::{
@@ -8,25 +9,29 @@ use crate::manifest::{
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// One variable of a container.
+/// The kinds that an entry of `envFrom` can refer to, each with the pointer to the object's name.
+const ENV_FROM_SOURCES: [(&str, &str); 2] =
+    [("ConfigMap", "/configMapRef/name"), ("Secret", "/secretRef/name")];
+
+/// An environment variable of a container.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Variable {
-    /// Its name.
+    /// The name of the variable.
     pub name: String,
-    /// Its value, `$(OTHER)` filled in; `None` where only the cluster knows it, or where what it
-    /// refers to is not in the set.
+    /// The value, with `$(OTHER)` expanded. `None` if only the cluster knows it, or if it refers to
+    /// something that is not in the manifest set.
     pub value: Option<String>,
-    /// The ConfigMap or Secret that holds it, with the key.
+    /// The ConfigMap or Secret that holds the value, with the key.
     pub source: Option<(ObjectKey, String)>,
-    /// Where the value is written: in the template, or in its ConfigMap or Secret.
+    /// Where the value is written: in the pod template, or in its ConfigMap or Secret.
     pub place: Place,
 }
 
-/// Values out of Secrets are not shown.
+/// Hides values that come from Secrets.
 impl std::fmt::Debug for Variable {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let secret = self.source.as_ref().is_some_and(|(key, _)| key.kind == "Secret");
-        let value = self.value.as_deref().map(|value| if secret { "(secret)" } else { value });
+        let is_secret = self.source.as_ref().is_some_and(|(key, _)| key.kind == "Secret");
+        let value = self.value.as_deref().map(|value| if is_secret { "(secret)" } else { value });
         f.debug_struct("Variable")
             .field("name", &self.name)
             .field("value", &value)
@@ -36,130 +41,165 @@ impl std::fmt::Debug for Variable {
     }
 }
 
-/// All variables that a template gives a container, in the order in which they come to be; a later
-/// one replaces an earlier one.
+/// Returns all variables that the pod template gives a container, in the order in which they are
+/// defined. A later definition replaces an earlier one.
 pub(super) fn variables(set: &Index<'_>, container: &Container<'_>) -> Vec<Variable> {
     variables_within(&Guard::default(), set, container)
 }
 
-/// The same on the budget of the container's start. If that is exceeded, all values with references
-/// are unknown.
+/// Like [`variables`], but charges the expansion of references to the guard's size budget. If that
+/// budget is exceeded, all values with references are unknown.
 pub(super) fn variables_within(
     guard: &Guard,
     set: &Index<'_>,
     container: &Container<'_>,
 ) -> Vec<Variable> {
     let owner = container.workload.object;
-    let mut found: Vec<Variable> = Vec::new();
-    let mut put = |variable: Variable| {
-        found.retain(|other| other.name != variable.name);
-        found.push(variable);
-    };
-    for (_, from) in container.items("envFrom") {
-        let prefix = from.get("prefix").and_then(Value::as_str).unwrap_or_default();
-        for source in set.referred_to(
-            owner,
-            from,
-            &[("ConfigMap", "/configMapRef/name"), ("Secret", "/secretRef/name")],
-        ) {
-            for key in keys(source) {
-                let Some((value, at)) = data(source, &key) else { continue };
-                put(Variable {
-                    name: format!("{prefix}{key}"),
-                    value: Some(value),
-                    source: Some((source.key(), key)),
-                    place: source.place_of(&at),
-                });
-            }
+    let mut environment = Vec::new();
+
+    for (_, entry) in container.items("envFrom") {
+        for variable in read_env_from_entry(set, owner, entry) {
+            define(&mut environment, variable);
         }
     }
-    for (at, entry) in container.items("env") {
-        let Some(name) = pointer::field(entry, "name").and_then(Value::as_str) else { continue };
-        let from = pointer::field(entry, "valueFrom");
-        let place =
-            owner.place_of(&pointer::join(&at, if from.is_some() { "valueFrom" } else { "value" }));
-        let mut variable = Variable { name: name.to_owned(), value: None, source: None, place };
-        if let Some(from) = from {
-            for (kind, field) in [("ConfigMap", "configMapKeyRef"), ("Secret", "secretKeyRef")] {
-                let text = |key: &str| {
-                    pointer::field(pointer::field(from, field)?, key).and_then(Value::as_str)
-                };
-                let (Some(of), Some(key)) = (text("name"), text("key")) else { continue };
-                variable.source = Some((
-                    ObjectKey {
-                        kind: kind.to_owned(),
-                        namespace: owner.namespace().to_owned(),
-                        name: of.to_owned(),
-                    },
-                    key.to_owned(),
-                ));
-                if let Some(source) = set.named(kind, owner.namespace(), of)
-                    && let Some((value, at)) = data(source, key)
-                {
-                    variable.value = Some(value);
-                    variable.place = source.place_of(&at);
-                }
-            }
-            if pointer::get(from, "/fieldRef/fieldPath").and_then(Value::as_str)
-                == Some("metadata.namespace")
-            {
-                variable.value = Some(owner.namespace().to_owned());
-            }
-        } else {
-            variable.value = Some(
-                pointer::field(entry, "value")
-                    .and_then(Value::as_str)
-                    .unwrap_or_default()
-                    .to_owned(),
-            );
+    for (entry_pointer, entry) in container.items("env") {
+        if let Some(variable) = read_env_entry(set, owner, &entry_pointer, entry) {
+            define(&mut environment, variable);
         }
-        put(variable);
     }
-    let mut known: BTreeMap<String, String> = BTreeMap::new();
-    let has_references = |variable: &Variable| {
-        variable.source.is_none()
-            && variable.value.as_ref().is_some_and(|value| value.contains('$'))
-    };
-    if !found.iter().any(has_references) {
-        return found;
-    }
-    let mut expanded = Vec::new();
-    for variable in &mut found {
-        let is_expanded = has_references(variable);
-        if is_expanded {
-            variable.value = variable.value.as_ref().and_then(|value| {
-                expand_within(guard, value, &|name| known.get(name).cloned()).ok()
+
+    expand_references(guard, &mut environment);
+    environment
+}
+
+/// Appends a variable, and removes an earlier one of the same name.
+fn define(environment: &mut Vec<Variable>, variable: Variable) {
+    environment.retain(|earlier| earlier.name != variable.name);
+    environment.push(variable);
+}
+
+/// Returns a variable for each key of the ConfigMap or Secret that an entry of `envFrom` names.
+fn read_env_from_entry(set: &Index<'_>, owner: &Object, entry: &Value) -> Vec<Variable> {
+    let prefix = entry.get("prefix").and_then(Value::as_str).unwrap_or_default();
+
+    let mut imported = Vec::new();
+    for source in set.referred_to(owner, entry, &ENV_FROM_SOURCES) {
+        for key in keys(source) {
+            let Some((value, value_pointer)) = data(source, &key) else { continue };
+            imported.push(Variable {
+                name: format!("{prefix}{key}"),
+                value: Some(value),
+                source: Some((source.key(), key)),
+                place: source.place_of(&value_pointer),
             });
         }
-        if let Some(value) = &variable.value {
-            known.insert(variable.name.clone(), value.clone());
+    }
+    imported
+}
+
+/// Reads an entry of `env`, without expanding references. `None` if it has no name.
+fn read_env_entry(
+    set: &Index<'_>,
+    owner: &Object,
+    entry_pointer: &str,
+    entry: &Value,
+) -> Option<Variable> {
+    let name = text_field(entry, "name")?.to_owned();
+    let Some(value_from) = pointer::field(entry, "valueFrom") else {
+        let value = text_field(entry, "value").unwrap_or_default().to_owned();
+        let place = owner.place_of(&pointer::join(entry_pointer, "value"));
+        return Some(Variable { name, value: Some(value), source: None, place });
+    };
+
+    let place = owner.place_of(&pointer::join(entry_pointer, "valueFrom"));
+    let mut variable = Variable { name, value: None, source: None, place };
+
+    for (kind, field) in [("ConfigMap", "configMapKeyRef"), ("Secret", "secretKeyRef")] {
+        let Some(reference) = pointer::field(value_from, field) else { continue };
+        let Some(source_name) = text_field(reference, "name") else { continue };
+        let Some(key) = text_field(reference, "key") else { continue };
+
+        let source_key = ObjectKey {
+            kind: kind.to_owned(),
+            namespace: owner.namespace().to_owned(),
+            name: source_name.to_owned(),
+        };
+        if let Some(source) = set.get(&source_key)
+            && let Some((value, value_pointer)) = data(source, key)
+        {
+            variable.value = Some(value);
+            variable.place = source.place_of(&value_pointer);
         }
-        expanded.extend(is_expanded.then_some(variable));
+        variable.source = Some((source_key, key.to_owned()));
     }
+
+    let field_path = pointer::get(value_from, "/fieldRef/fieldPath").and_then(Value::as_str);
+    if field_path == Some("metadata.namespace") {
+        variable.value = Some(owner.namespace().to_owned());
+    }
+    Some(variable)
+}
+
+fn text_field<'v>(value: &'v Value, key: &str) -> Option<&'v str> {
+    pointer::field(value, key).and_then(Value::as_str)
+}
+
+/// Replaces each `$(NAME)` with the value of an earlier variable.
+fn expand_references(guard: &Guard, environment: &mut [Variable]) {
+    if !environment.iter().any(has_references) {
+        return;
+    }
+
+    let mut earlier_values: BTreeMap<String, String> = BTreeMap::new();
+    let mut expanded = Vec::new();
+    for variable in environment {
+        let needs_expansion = has_references(variable);
+        if needs_expansion && let Some(value) = &variable.value {
+            let look_up = |name: &str| earlier_values.get(name).cloned();
+            variable.value = expand_within(guard, value, &look_up).ok();
+        }
+        if let Some(value) = &variable.value {
+            earlier_values.insert(variable.name.clone(), value.clone());
+        }
+        if needs_expansion {
+            expanded.push(variable);
+        }
+    }
+
     if guard.check().is_err() {
-        expanded.into_iter().for_each(|variable| variable.value = None);
+        for variable in expanded {
+            variable.value = None;
+        }
     }
-    found
 }
 
-/// Name → value; what only the cluster knows is unknown by its name.
+/// Whether the value may have a `$(NAME)`. Values from ConfigMaps and Secrets are not expanded.
+fn has_references(variable: &Variable) -> bool {
+    variable.source.is_none() && variable.value.as_ref().is_some_and(|value| value.contains('$'))
+}
+
+/// Returns the values by name. A value that only the cluster knows is marked as unknown.
 pub(super) fn known(variables: &[Variable]) -> BTreeMap<String, String> {
-    let value =
-        |variable: &Variable| variable.value.clone().unwrap_or_else(|| unknown(&variable.name));
-    variables.iter().map(|variable| (variable.name.clone(), value(variable))).collect()
+    let mut values = BTreeMap::new();
+    for variable in variables {
+        let value = variable.value.clone().unwrap_or_else(|| unknown(&variable.name));
+        values.insert(variable.name.clone(), value);
+    }
+    values
 }
 
-/// The keys of a ConfigMap or Secret.
+/// Returns the keys of a ConfigMap or Secret.
 pub(super) fn keys(object: &Object) -> Vec<String> {
-    let fields = ["/data", "/binaryData", "/stringData"]
+    ["/data", "/binaryData", "/stringData"]
         .into_iter()
-        .filter_map(|field| object.at(field).and_then(Value::as_object));
-    fields.flat_map(|entries| entries.keys().cloned()).collect()
+        .filter_map(|field| object.at(field).and_then(Value::as_object))
+        .flat_map(|entries| entries.keys().cloned())
+        .collect()
 }
 
 impl Object {
-    /// The entries of a ConfigMap or Secret that are text: the decoded value and the pointer, by
-    /// key.
+    /// Returns the text entries of a ConfigMap or Secret by key, each as its decoded value and the
+    /// JSON pointer to it.
     pub(crate) fn entries(&self) -> BTreeMap<String, (String, String)> {
         keys(self)
             .into_iter()
@@ -168,14 +208,18 @@ impl Object {
     }
 }
 
-/// The text behind a key of a ConfigMap or Secret, decoded, with the pointer to it; `None` where
-/// there is none or it is no text.
+/// Returns the decoded value of a key of a ConfigMap or Secret, and the JSON pointer to it. `None`
+/// if there is no such key, or if its value is not text.
 pub(super) fn data(object: &Object, key: &str) -> Option<(String, String)> {
     let is_secret = object.kind() == "Secret";
-    for (field, encoded) in [("/stringData", false), ("/data", is_secret), ("/binaryData", true)] {
-        let at = pointer::join(field, key);
-        let Some(text) = object.str_at(&at) else { continue };
-        return Some((if encoded { binary(text)? } else { text.to_owned() }, at));
+    let fields = [("/stringData", false), ("/data", is_secret), ("/binaryData", true)];
+
+    for (field, is_base64) in fields {
+        let value_pointer = pointer::join(field, key);
+        if let Some(text) = object.str_at(&value_pointer) {
+            let value = if is_base64 { binary(text)? } else { text.to_owned() };
+            return Some((value, value_pointer));
+        }
     }
     None
 }

@@ -1,71 +1,83 @@
-//! The masters that the config of a replica or Sentinel names.
+//! Matches the master hosts in the configuration of a replica or Sentinel to the servers of the
+//! manifests.
 
 use super::Server;
 
 impl Server {
-    /// The hosts in its `replicaof` and `sentinel monitor` lines.
+    /// Returns the hosts in the server's `replicaof` and `sentinel monitor` lines.
     pub(crate) fn configured_masters(&self) -> impl Iterator<Item = &String> {
-        let monitors = self
+        let replicated_hosts =
+            self.config.settings("replicaof").iter().filter_map(|line| line.values.first());
+
+        // sentinel monitor NAME HOST PORT QUORUM
+        let monitored_hosts = self
             .config
             .settings("sentinel")
             .iter()
-            .filter(|line| line.values.first().is_some_and(|word| word == "monitor"));
-        self.config
-            .settings("replicaof")
-            .iter()
-            .filter_map(|line| line.values.first())
-            .chain(monitors.filter_map(|line| line.values.get(2)))
+            .filter(|line| line.values.first().is_some_and(|word| word == "monitor"))
+            .filter_map(|line| line.values.get(2));
+
+        replicated_hosts.chain(monitored_hosts)
     }
 
-    /// Whether the host names one of its Services or a pod of its StatefulSet, or is its fixed
-    /// address.
+    /// Whether the host leads to this server: it is the server's fixed address, or names one of its
+    /// Services or a pod of its StatefulSet.
     pub(crate) fn is_behind(&self, host: &str) -> bool {
         if self.address.is_some_and(|address| address.to_string() == host) {
             return true;
         }
-        let (first, domain) = host.split_once('.').unwrap_or((host, ""));
-        let is_pod = first.rsplit_once('-').is_some_and(|(name, number)| {
-            name == self.id.workload.name && number.parse::<u32>().is_ok()
-        });
-        let is_pod = is_pod && self.id.workload.kind == "StatefulSet";
-        (is_pod || self.has_service(first)) && self.may_be_in_domain(domain, is_pod)
+
+        let (first_label, domain) = host.split_once('.').unwrap_or((host, ""));
+        let is_pod = self.has_pod_named(first_label);
+        (is_pod || self.has_service(first_label)) && self.may_be_in_domain(domain, is_pod)
+    }
+
+    /// Whether the server is in a StatefulSet, and the name is that of a pod such as `redis-0`.
+    fn has_pod_named(&self, name: &str) -> bool {
+        let workload = &self.id.workload;
+        let Some((prefix, ordinal)) = name.rsplit_once('-') else { return false };
+        workload.kind == "StatefulSet" && prefix == workload.name && ordinal.parse::<u32>().is_ok()
     }
 
     fn has_service(&self, name: &str) -> bool {
         self.services.iter().any(|service| service.key.name == name)
     }
 
-    /// Whether what follows the first label of a host is meant for the DNS of the cluster or of
-    /// Docker. `example.com` is not.
+    /// Whether the part of a host after its first label is meant for the DNS of the cluster or of
+    /// Docker. `example.com` is not. `is_pod` says whether the first label names a pod.
     fn may_be_in_domain(&self, domain: &str, is_pod: bool) -> bool {
         // One argument may hold the host and the port.
         let domain = domain.split(' ').next().unwrap_or_default().trim_end_matches('.');
+        if domain.is_empty() || domain.contains('$') {
+            return true;
+        }
+
+        // A wrong namespace or Service in a cluster name is a mistake in the manifests, and other
+        // rules report it.
         let labels: Vec<&str> = domain.split('.').collect();
-        // A wrong namespace or Service in such a name is a fault of these files, and other rules
-        // report it.
-        let is_of_cluster = labels.contains(&"svc") || domain.ends_with("cluster.local");
-        if domain.is_empty() || domain.contains('$') || is_of_cluster || self.is_on_network(domain)
-        {
+        let is_cluster_name = labels.contains(&"svc") || domain.ends_with("cluster.local");
+        if is_cluster_name || self.is_on_network(domain) {
             return true;
         }
 
         let is_own = |label: &str| label == self.id.workload.namespace || self.has_service(label);
         match labels[..] {
             [label] => is_pod || is_own(label),
-            [service, namespace] => self.has_service(service) || is_pod && is_own(namespace),
+            [service, namespace] => self.has_service(service) || (is_pod && is_own(namespace)),
             _ => false,
         }
     }
 
-    /// Docker also resolves `NAME.NETWORK`. A network without a name of its own is `PROJECT_KEY`,
-    /// and the user may choose any project.
+    /// Whether the server is on this Compose network. Docker also resolves `NAME.NETWORK`.
     fn is_on_network(&self, network: &str) -> bool {
         self.networks.iter().any(|(key, name)| match name {
             Some(name) => name.eq_ignore_ascii_case(network),
+            // A network without its own name is `PROJECT_KEY`, and the user may choose any project.
             None => network.ends_with(&format!("_{key}")),
         })
     }
 
+    /// Whether this server replicates or monitors `other`, according to its configuration.
     pub(crate) fn names_as_master(&self, other: &Self) -> bool {
         self.configured_masters().any(|host| other.is_behind(host))
     }

@@ -1,5 +1,7 @@
-//! Who is who in a set: Redis, Sentinel, exporter and client, found from what objects say and never
-//! from what they are called.
+//! Finds the role of each container in a manifest set: Redis, Sentinel, exporter or client.
+//!
+//! A role is derived from the content of an object, never from the object's name. [`Roles::of`] is
+//! the entry point.
 
 mod around;
 mod capacity;
@@ -46,33 +48,38 @@ pub(crate) use script::{
 use service_links::ServiceLinks;
 pub use tls::Tls;
 
-/// A container of a set, by the object that has it.
+const REDIS_PORT: u16 = 6379;
+const SENTINEL_PORT: u16 = 26379;
+/// The default port of `redis_exporter`.
+const EXPORTER_PORT: u16 = 9121;
+
+/// Identifies a container in a manifest set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContainerId {
-    /// The Deployment, StatefulSet, Pod …
+    /// The object that has the container, such as a Deployment, a StatefulSet or a Pod.
     pub workload: ObjectKey,
-    /// The pointer to the container in it.
+    /// The JSON pointer to the container in that object.
     pub pointer: String,
     /// The container's name.
     pub name: String,
-    /// Its image.
+    /// The container's image.
     pub image: ImageRef,
-    /// Where it stands.
+    /// Where the container is written.
     pub place: Place,
 }
 
 /// A password, and where it comes from.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Password {
-    /// The password; `None` where the set does not hold it.
+    /// The password. `None` if the manifest set does not contain it.
     pub value: Option<String>,
-    /// The Secret or ConfigMap that holds it, with the key; `None` where it is written out.
+    /// The Secret or ConfigMap that holds it, with the key. `None` if it is written inline.
     pub source: Option<(ObjectKey, String)>,
-    /// Where it is set.
+    /// Where the password is set.
     pub place: Place,
 }
 
-/// The password is not shown.
+/// Hides the password.
 impl std::fmt::Debug for Password {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let value = self.value.as_ref().map(|_| "(secret)");
@@ -84,22 +91,22 @@ impl std::fmt::Debug for Password {
     }
 }
 
-/// What Redis and Sentinel have in common: a container, its ports and its configuration.
+/// The properties that Redis and Sentinel share: a container, its ports and its configuration.
 #[derive(Clone, Debug)]
 pub struct Server {
-    /// Which container.
+    /// The container.
     pub id: ContainerId,
-    /// How many pods of it are asked for; `None` for one a node.
+    /// The number of pods that its workload asks for. `None` for one pod per node.
     pub replicas: Option<u64>,
-    /// The port it listens on without TLS; 0 where that is turned off.
+    /// The port that it listens on without TLS. 0 if that port is turned off.
     pub port: u16,
-    /// TLS, where it speaks that too.
+    /// Its TLS settings. `None` if TLS is off.
     pub tls: Option<Tls>,
     /// Services that lead to one of its ports.
     pub services: Vec<ServicePort>,
-    /// Its configuration: files, then arguments.
+    /// Its configuration, read from its config files and then from its arguments.
     pub config: Config,
-    /// Each command of its container that may start a server. A script can have several.
+    /// The location of each command that may start the server. A script can have several.
     pub starts: Vec<Place>,
     /// The fixed address of its Compose service.
     pub(crate) address: Option<std::net::Ipv4Addr>,
@@ -113,20 +120,20 @@ pub struct Server {
 pub struct Redis {
     /// Its container, ports and configuration.
     pub server: Server,
-    /// Why its configuration may be another: a part of the start is in the image, or its script
-    /// chooses.
+    /// Why its real configuration may differ from the one that was read: a part of its start is in
+    /// the image, or its script chooses between several commands.
     pub hidden_start: Option<Unknown>,
-    /// Why the data directory is not known; `None` where it is.
+    /// Why the data directory is not known. `None` if it is known.
     pub unknown_dir: Option<Unknown>,
     /// Its data directory and the volume behind it.
     pub data: Data,
-    /// What clients must give; `None` where anybody may come in.
+    /// The password that clients must give. `None` if it requires none.
     pub password: Option<Password>,
-    /// It follows a master, or may do so after its start.
+    /// Whether it is a replica, or may become one after its start.
     pub replicates: bool,
-    /// Budgets that count its pods.
+    /// The disruption budgets that select its pods.
     pub budgets: Vec<ObjectKey>,
-    /// Policies that select its pods.
+    /// The network policies that select its pods.
     pub policies: Vec<ObjectKey>,
 }
 
@@ -142,26 +149,26 @@ pub struct Sentinel {
 /// A master that a Sentinel watches.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Monitor {
-    /// `mymaster`.
+    /// The name of the master, such as `mymaster`.
     pub name: String,
-    /// Address or name, as written.
+    /// The master's IP address or host name, as written.
     pub host: String,
-    /// As written; `None` where it is no number.
+    /// The master's port. `None` if it is not a number.
     pub port: Option<u16>,
-    /// How many Sentinels must agree; `None` where it is no number.
+    /// How many Sentinels must agree that the master is down. `None` if it is not a number.
     pub quorum: Option<u32>,
-    /// In milliseconds; 30,000 where nothing is written.
+    /// `down-after-milliseconds`. The default is 30,000.
     pub down_after: u64,
-    /// In milliseconds; 180,000 where nothing is written.
+    /// `failover-timeout`, in milliseconds. The default is 180,000.
     pub failover_timeout: u64,
-    /// Where the `sentinel monitor` line stands.
+    /// Where the `sentinel monitor` line is written.
     pub place: Place,
 }
 
 /// A container that reports metrics of Redis.
 #[derive(Clone, Debug)]
 pub struct Exporter {
-    /// Which container.
+    /// The container.
     pub id: ContainerId,
     /// The port it listens on.
     pub port: u16,
@@ -169,42 +176,42 @@ pub struct Exporter {
     pub services: Vec<ServicePort>,
 }
 
-/// A container that is none of these and names a Service of Redis or Sentinel.
+/// A container that names a Service of Redis or Sentinel, and is neither a server nor an exporter.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// Which container.
+    /// The container.
     pub id: ContainerId,
-    /// It runs to its end instead of staying.
+    /// Whether it runs to completion, as a Job or an init container does.
     pub ends: bool,
-    /// The addresses that it is given.
+    /// The Redis and Sentinel addresses that it is given.
     pub addresses: Vec<Address>,
 }
 
-/// Who is who in a set.
+/// The containers of a manifest set by role. Each list is in the order of the set.
 #[derive(Clone, Debug, Default)]
 pub struct Roles {
-    /// In the order of the set.
+    /// The containers that run Redis.
     pub redis: Vec<Redis>,
-    /// In the order of the set.
+    /// The containers that run Sentinel.
     pub sentinels: Vec<Sentinel>,
-    /// In the order of the set.
+    /// The containers that export metrics of Redis.
     pub exporters: Vec<Exporter>,
-    /// In the order of the set.
+    /// The containers that are given the address of a Redis or Sentinel.
     pub clients: Vec<Client>,
-    /// Every other container that stays.
+    /// All other long-running containers.
     pub others: Vec<ContainerId>,
 }
 
 /// A container whose role the manifests leave open. The program no longer uses this type.
 #[derive(Clone, Debug)]
 pub struct Undecided {
-    /// Which container.
+    /// The container.
     pub id: ContainerId,
-    /// Why, and where it is decided.
+    /// Why the role is not known, and the location that decides it.
     pub unknown: Unknown,
 }
 
-/// A container with everything that must be read to know it.
+/// A container with everything that decides its role: its variables, its files and its start.
 struct Seen<'s> {
     container: Container<'s>,
     environment: Vec<Variable>,
@@ -213,35 +220,33 @@ struct Seen<'s> {
 }
 
 impl Roles {
-    /// Reads the roles of a set.
+    /// Finds the role of each container in a manifest set.
     #[must_use]
     pub fn of(set: &ManifestSet) -> Self {
         Self::of_index(&Index::of(set))
     }
 
     pub(crate) fn of_index(set: &Index<'_>) -> Self {
-        let mut roles = Self::default();
-        let mut rest: Vec<Seen<'_>> = Vec::new();
         let links = ServiceLinks::of(set);
         let workloads: Vec<Workload<'_>> = set.all.workloads().collect();
-        for (own, others) in
-            on_all_cores(&workloads, |workload| Self::of_workload(set, &links, workload))
-        {
-            roles.redis.extend(own.redis);
-            roles.sentinels.extend(own.sentinels);
-            roles.exporters.extend(own.exporters);
-            rest.extend(others);
+        let per_workload =
+            on_all_cores(&workloads, |workload| Self::classify_workload(set, &links, workload));
+
+        let mut roles = Self::default();
+        let mut unclassified: Vec<Seen<'_>> = Vec::new();
+        for (workload_roles, other_containers) in per_workload {
+            roles.redis.extend(workload_roles.redis);
+            roles.sentinels.extend(workload_roles.sentinels);
+            roles.exporters.extend(workload_roles.exporters);
+            unclassified.extend(other_containers);
         }
-        let of_pods =
-            roles.servers().flat_map(|server| server.pod_services(set)).map(|(_, service)| service);
-        let services = clients::Services::of(
-            roles.servers().flat_map(|server| &server.services).cloned().chain(of_pods),
-        );
-        for seen in rest {
-            let addresses =
-                clients::addresses(&seen.container, &seen.environment, &seen.files, &services);
-            let ends = seen.container.init || !seen.container.workload.lasts();
-            let id = ContainerId::of(&seen.container);
+
+        // Clients can be recognized only after the Services of all servers are known.
+        let services = roles.services_of_servers(set);
+        for Seen { container, environment, files, .. } in unclassified {
+            let addresses = clients::addresses(&container, &environment, &files, &services);
+            let ends = container.init || !container.workload.lasts();
+            let id = ContainerId::of(&container);
             if !addresses.is_empty() {
                 roles.clients.push(Client { id, ends, addresses });
             } else if !ends {
@@ -251,57 +256,65 @@ impl Roles {
         roles
     }
 
-    /// Its servers and exporters, and its other containers.
-    fn of_workload<'s>(
+    /// Returns the servers and exporters of one workload, and its remaining containers.
+    fn classify_workload<'s>(
         set: &Index<'_>,
         links: &ServiceLinks<'_>,
         workload: &Workload<'s>,
     ) -> (Self, Vec<Seen<'s>>) {
-        let (mut roles, mut rest) = (Self::default(), Vec::new());
+        let mut roles = Self::default();
+        let mut unclassified = Vec::new();
         let mut written = Written::new();
+
         for container in workload.containers() {
-            let guard = Guard::default();
-            let environment = environment::variables_within(&guard, set, &container);
-            let files = mounted::files(set, &container);
-            let start =
-                program::start(links, &container, &environment, &files, &mut written, &guard);
-            let seen = Seen { container, environment, files, start };
+            // An init container is read too, because it may write the files of a later container.
+            let inspected = inspect(set, links, container, &mut written);
+            let is_long_running = workload.lasts() && !inspected.container.init;
+            if !is_long_running {
+                unclassified.push(inspected);
+                continue;
+            }
+
             let disk = Disk {
-                container: Some(&seen.container),
-                mounted: &seen.files,
+                container: Some(&inspected.container),
+                mounted: &inspected.files,
                 written: &mut written,
             };
-            let stays = workload.lasts() && !seen.container.init;
-            match seen.start.runs {
-                Runs::Redis if stays => roles.redis.push(redis::redis(set, &seen, &disk)),
-                Runs::Sentinel if stays => roles.sentinels.push(redis::sentinel(set, &seen, &disk)),
-                _ => match exporter_port(&seen.container) {
-                    Some(port) if stays => {
-                        let services = around::services(set, workload, port, false);
-                        roles.exporters.push(Exporter {
-                            id: ContainerId::of(&seen.container),
-                            port,
-                            services,
-                        });
-                    }
-                    _ => rest.push(seen),
+            match inspected.start.runs {
+                Runs::Redis => roles.redis.push(redis::redis(set, &inspected, &disk)),
+                Runs::Sentinel => roles.sentinels.push(redis::sentinel(set, &inspected, &disk)),
+                Runs::Other => match as_exporter(set, &inspected.container) {
+                    Some(exporter) => roles.exporters.push(exporter),
+                    None => unclassified.push(inspected),
                 },
             }
         }
-        (roles, rest)
+        (roles, unclassified)
     }
 
-    /// Whether the other containers of its pod wait for it: an init container, or a native sidecar.
-    /// Targets take out an exporter that cannot run.
+    /// Returns the Services that lead to a server, followed by those that lead to a single pod.
+    fn services_of_servers(&self, set: &Index<'_>) -> clients::Services {
+        let shared_services = self.servers().flat_map(|server| &server.services).cloned();
+        let pod_services =
+            self.servers().flat_map(|server| server.pod_services(set)).map(|(_, service)| service);
+        clients::Services::of(shared_services.chain(pod_services))
+    }
+
+    /// Whether the other containers of its pod wait for this container, because it is an init
+    /// container or a native sidecar. Exporters do not count: targets remove one that cannot run.
     pub(crate) fn is_awaited(&self, container: &Container<'_>) -> bool {
-        let is_it = |id: &ContainerId| {
-            id.pointer == container.pointer && id.workload == container.workload.object.key()
-        };
-        container.pointer.contains("/initContainers/")
-            && !self.exporters.iter().any(|exporter| is_it(&exporter.id))
+        if !container.pointer.contains("/initContainers/") {
+            return false;
+        }
+
+        let workload = container.workload.object.key();
+        let is_exporter = self.exporters.iter().any(|exporter| {
+            exporter.id.pointer == container.pointer && exporter.id.workload == workload
+        });
+        !is_exporter
     }
 
-    /// Every Redis, then every Sentinel.
+    /// Returns every Redis, and then every Sentinel.
     pub fn servers(&self) -> impl Iterator<Item = &Server> {
         self.redis
             .iter()
@@ -323,19 +336,43 @@ impl ContainerId {
     }
 }
 
-/// The port of an exporter of Redis metrics; `None` for other containers.
-fn exporter_port(container: &Container<'_>) -> Option<u16> {
-    let base = container.image().base().replace('_', "-");
-    let by_name = base.contains("exporter") && products::mentions_redis(&base);
-    if by_name {
-        return Some(container.ports().first().copied().unwrap_or(9121));
-    }
-    container.ports().into_iter().find(|port| *port == 9121)
+/// Reads a container's variables, files and start. The files that its scripts write are added to
+/// `written`.
+fn inspect<'s>(
+    set: &Index<'_>,
+    links: &ServiceLinks<'_>,
+    container: Container<'s>,
+    written: &mut Written,
+) -> Seen<'s> {
+    let guard = Guard::default();
+    let environment = environment::variables_within(&guard, set, &container);
+    let files = mounted::files(set, &container);
+    let start = program::start(links, &container, &environment, &files, written, &guard);
+    Seen { container, environment, files, start }
+}
+
+/// Describes the container as an exporter of Redis metrics. `None` if it is not one.
+fn as_exporter(set: &Index<'_>, container: &Container<'_>) -> Option<Exporter> {
+    let image_name = container.image().base().replace('_', "-");
+    let has_exporter_image =
+        image_name.contains("exporter") && products::mentions_redis(&image_name);
+
+    let declared_ports = container.ports();
+    let port = if has_exporter_image {
+        declared_ports.first().copied().unwrap_or(EXPORTER_PORT)
+    } else if declared_ports.contains(&EXPORTER_PORT) {
+        EXPORTER_PORT
+    } else {
+        return None;
+    };
+
+    let services = around::services(set, &container.workload, port, false);
+    Some(Exporter { id: ContainerId::of(container), port, services })
 }
 
 #[doc(hidden)]
 impl ManifestSet {
-    /// The environment that the set gives a container.
+    /// Returns the environment variables that the manifests give a container.
     #[must_use]
     pub fn environment(&self, container: &Container<'_>) -> Vec<Variable> {
         Index::of(self).environment(container)
@@ -347,12 +384,12 @@ impl Index<'_> {
         environment::variables(self, container)
     }
 
-    /// The files of ConfigMaps and Secrets that a container sees.
+    /// Returns the files of ConfigMaps and Secrets that a container mounts.
     pub(crate) fn mounted_files(&self, container: &Container<'_>) -> Vec<File> {
         mounted::files(self, container)
     }
 
-    /// Those of one volume of a workload, by their paths within it.
+    /// Returns the files of one volume of a workload, with their paths within that volume.
     pub(crate) fn files_of_volume(
         &self,
         workload: &Workload<'_>,

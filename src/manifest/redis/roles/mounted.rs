@@ -1,4 +1,5 @@
-//! Which files of ConfigMaps and Secrets a container sees, and at which path.
+//! Finds the files of ConfigMaps and Secrets that a container mounts, and the paths at which it
+//! sees them.
 
 use super::environment;
 use crate::manifest::{
@@ -13,151 +14,203 @@ use std::path::PathBuf;
 pub(crate) struct File {
     pub(crate) path: String,
     pub(crate) content: String,
-    /// Where its first line stands, less one line: line n of the content is this line plus n. The
-    /// column is unknown.
+    /// The line above the file's first line in the manifest, so that line n of the content is at
+    /// this line plus n. The column is unknown.
     pub(crate) place: Place,
+    /// The ConfigMap or Secret that holds the file.
     pub(crate) from: Option<ObjectKey>,
 }
 
 impl File {
-    /// Whether this is one of its lines.
+    /// Whether the location is on one of the file's lines.
     pub(crate) fn has_line(&self, place: &Place) -> bool {
-        place.file == self.place.file
-            && (self.place.line + 1..=self.place.line + self.content.lines().count() as u64)
-                .contains(&place.line)
+        if place.file != self.place.file {
+            return false;
+        }
+
+        let first_line = self.place.line + 1;
+        let last_line = self.place.line + self.content.lines().count() as u64;
+        (first_line..=last_line).contains(&place.line)
     }
 }
 
-/// Where a volume, or one source of a projected volume, names what it shows.
+/// The kinds that a volume, or one source of a projected volume, can show. Each has the JSON
+/// pointer to the object's name.
 pub(super) const NAMES: [(&str, &str); 3] = [
     ("ConfigMap", "/configMap/name"),
     ("Secret", "/secret/secretName"),
     ("Secret", "/secret/name"),
 ];
 
-/// All files of ConfigMaps and Secrets in a container, in the order of its mounts.
+/// Returns all files of ConfigMaps and Secrets in a container, in the order of its mounts.
 pub(super) fn files(set: &Index<'_>, container: &Container<'_>) -> Vec<File> {
     let owner = container.workload.object;
-    let mut found = Vec::new();
+
+    let mut mounted = Vec::new();
     for (_, mount) in container.items("volumeMounts") {
-        let text = |key: &str| pointer::field(mount, key).and_then(Value::as_str);
-        let (Some(volume), Some(path)) = (text("name"), text("mountPath")) else { continue };
-        let Some((_, volume)) = container.workload.volume(volume) else { continue };
-        found.extend(of_volume(set, owner, volume, |below| {
-            seen_at(path, text("subPath").unwrap_or_default(), below)
+        let Some(volume_name) = text_field(mount, "name") else { continue };
+        let Some(mount_path) = text_field(mount, "mountPath") else { continue };
+        let Some((_, volume)) = container.workload.volume(volume_name) else { continue };
+        let sub_path = text_field(mount, "subPath").unwrap_or_default();
+
+        mounted.extend(of_volume(set, owner, volume, |path_in_volume| {
+            path_in_container(mount_path, sub_path, path_in_volume)
         }));
     }
-    found
+    mounted
 }
 
-/// The files of a volume of this workload. `path_of` says where a path within the volume is seen.
+fn text_field<'v>(value: &'v Value, key: &str) -> Option<&'v str> {
+    pointer::field(value, key).and_then(Value::as_str)
+}
+
+/// Returns the files of a volume of the workload `owner`. `map_path` turns a path within the volume
+/// into the path of the returned file, or into `None` to leave the file out.
 pub(super) fn of_volume(
     set: &Index<'_>,
     owner: &Object,
     volume: &Value,
-    path_of: impl Fn(&str) -> Option<String>,
+    map_path: impl Fn(&str) -> Option<String>,
 ) -> Vec<File> {
-    let mut found = Vec::new();
-    for source in std::iter::once(volume).chain(json::list(volume, "/projected/sources")) {
+    let mut volume_files = Vec::new();
+    for source in volume_sources(volume) {
         for object in set.referred_to(owner, source, &NAMES) {
             let field = if object.kind() == "Secret" { "secret" } else { "configMap" };
-            for (below, key) in entries(object, source.get(field).unwrap_or(&Value::Null)) {
-                let Some(path) = path_of(&below) else { continue };
+            let reference = source.get(field).unwrap_or(&Value::Null);
+
+            for (path_in_volume, key) in paths_and_keys(object, reference) {
+                let Some(path) = map_path(&path_in_volume) else { continue };
                 let Some((content, at)) = environment::data(object, &key) else { continue };
                 let place = Place { column: 0, ..object.place_of(&at) };
-                found.push(File { path, content, place, from: Some(object.key()) });
+                volume_files.push(File { path, content, place, from: Some(object.key()) });
             }
         }
     }
-    found
+    volume_files
 }
 
-/// Path in the volume → key.
-fn entries(object: &Object, source: &Value) -> Vec<(String, String)> {
-    match source.get("items").and_then(Value::as_array) {
-        Some(items) => {
-            let text = |item: &Value, key: &str| {
-                item.get(key).and_then(Value::as_str).map(ToOwned::to_owned)
-            };
-            items
-                .iter()
-                .filter_map(|item| Some((text(item, "path")?, text(item, "key")?)))
-                .collect()
-        }
-        None => environment::keys(object).into_iter().map(|key| (key.clone(), key)).collect(),
-    }
+/// Returns the volume itself, and each of its sources if it is a projected volume.
+fn volume_sources(volume: &Value) -> impl Iterator<Item = &Value> {
+    std::iter::once(volume).chain(json::list(volume, "/projected/sources"))
 }
 
-/// Where a file of the volume is seen through a mount; `None` where the mount shows another part of
-/// the volume.
-fn seen_at(mount: &str, sub_path: &str, below: &str) -> Option<String> {
-    let sub_path = sub_path.trim_matches('/');
-    if sub_path == below {
-        return Some(mount.to_owned());
-    }
-    let below = if sub_path.is_empty() {
-        below
-    } else {
-        below.strip_prefix(sub_path)?.strip_prefix('/')?
+/// Returns the path in the volume and the key of each entry that a volume shows of a ConfigMap or
+/// Secret. `reference` is the volume's `configMap` or `secret` field.
+fn paths_and_keys(object: &Object, reference: &Value) -> Vec<(String, String)> {
+    let Some(items) = reference.get("items").and_then(Value::as_array) else {
+        return environment::keys(object).into_iter().map(|key| (key.clone(), key)).collect();
     };
-    Some(format!("{}/{below}", mount.trim_end_matches('/')))
+
+    let mut entries = Vec::new();
+    for item in items {
+        if let Some(path) = item.get("path").and_then(Value::as_str)
+            && let Some(key) = item.get("key").and_then(Value::as_str)
+        {
+            entries.push((path.to_owned(), key.to_owned()));
+        }
+    }
+    entries
 }
 
-/// The volume behind a path of a container, by the longest mount above it: its name, the mount's
-/// pointer, and the path within the volume.
+/// Returns the path at which a mount shows a file of its volume. `None` if the mount shows another
+/// part of the volume.
+fn path_in_container(mount_path: &str, sub_path: &str, path_in_volume: &str) -> Option<String> {
+    let sub_path = sub_path.trim_matches('/');
+    if sub_path == path_in_volume {
+        return Some(mount_path.to_owned());
+    }
+
+    let path_below_mount = if sub_path.is_empty() {
+        path_in_volume
+    } else {
+        path_in_volume.strip_prefix(sub_path)?.strip_prefix('/')?
+    };
+    Some(format!("{}/{path_below_mount}", mount_path.trim_end_matches('/')))
+}
+
+/// Finds the deepest mount that holds a path of a container. Returns the name of its volume, the
+/// JSON pointer to the mount, and the path within the volume.
 pub(super) fn volume_of<'s>(
     container: &Container<'s>,
     path: &str,
 ) -> Option<(&'s str, String, String)> {
-    let mounts = container.items("volumeMounts").filter_map(|(at, mount)| {
-        let text = |key: &str| pointer::field(mount, key).and_then(Value::as_str);
-        let mounted = text("mountPath")?.trim_end_matches('/');
-        let rest =
-            path.strip_prefix(mounted).filter(|rest| rest.is_empty() || rest.starts_with('/'))?;
-        let sub_path = text("subPath").unwrap_or_default().trim_matches('/');
-        let within = format!("{sub_path}/{}", rest.trim_matches('/')).trim_matches('/').to_owned();
-        Some((mounted.len(), (text("name")?, at, within)))
-    });
-    mounts.max_by_key(|(length, _)| *length).map(|(_, found)| found)
+    let mut deepest = None;
+    let mut deepest_length = 0;
+
+    for (mount_pointer, mount) in container.items("volumeMounts") {
+        let Some(volume_name) = text_field(mount, "name") else { continue };
+        let Some(mount_path) = text_field(mount, "mountPath") else { continue };
+        let mount_path = mount_path.trim_end_matches('/');
+
+        let Some(rest) = path.strip_prefix(mount_path) else { continue };
+        let holds_path = rest.is_empty() || rest.starts_with('/');
+        if !holds_path || mount_path.len() < deepest_length {
+            continue;
+        }
+
+        let sub_path = text_field(mount, "subPath").unwrap_or_default().trim_matches('/');
+        let path_in_volume = format!("{sub_path}/{}", rest.trim_matches('/'));
+        deepest = Some((volume_name, mount_pointer, path_in_volume.trim_matches('/').to_owned()));
+        deepest_length = mount_path.len();
+    }
+    deepest
 }
 
 impl Container<'_> {
-    /// Where another container of the pod sees the file that this one has at `path`.
+    /// Returns the path at which another container of the pod sees the file that this container has
+    /// at `path`. `None` if the other container does not see it.
     pub(crate) fn path_in(&self, other: &Container<'_>, path: &str) -> Option<PathBuf> {
         if other.pointer == self.pointer {
             return Some(path.into());
         }
-        let (volume, _, within) = volume_of(self, path)?;
-        let mut mounts = other.items("volumeMounts").filter(|(_, mount)| mount["name"] == volume);
-        mounts
-            .find_map(|(_, mount)| {
-                seen_at(json::text(mount, "/mountPath"), json::text(mount, "/subPath"), &within)
-            })
-            .map(PathBuf::from)
+
+        let (volume_name, _, path_in_volume) = volume_of(self, path)?;
+        for (_, mount) in other.items("volumeMounts") {
+            if mount["name"] != volume_name {
+                continue;
+            }
+            let mount_path = json::text(mount, "/mountPath");
+            let sub_path = json::text(mount, "/subPath");
+            if let Some(other_path) = path_in_container(mount_path, sub_path, &path_in_volume) {
+                return Some(other_path.into());
+            }
+        }
+        None
     }
 
-    /// Which key of which Secret or ConfigMap is seen at a path of it.
+    /// Returns the Secret or ConfigMap, and its key, that the container sees at a path.
     pub(crate) fn source_of_file(&self, path: &str) -> Option<(ObjectKey, String)> {
-        let (volume, _, within) = volume_of(self, path)?;
-        let (_, volume) = self.workload.volume(volume)?;
-        let mut sources = std::iter::once(volume).chain(json::list(volume, "/projected/sources"));
-        sources.find_map(|source| {
-            let (kind, at, name) = NAMES
-                .iter()
-                .find_map(|(kind, at)| Some((*kind, *at, source.pointer(at)?.as_str()?)))?;
-            let items = json::list(source, &format!("{}/items", at.rsplit_once('/')?.0));
-            let key = match items.iter().find(|item| item["path"] == within.as_str()) {
-                Some(item) => item.get("key").and_then(Value::as_str)?,
-                None if items.is_empty() => &within,
-                None => return None,
-            };
-            let namespace = self.workload.object.namespace().to_owned();
-            Some((
-                ObjectKey { kind: kind.to_owned(), namespace, name: name.to_owned() },
-                key.to_owned(),
-            ))
-        })
+        let (volume_name, _, path_in_volume) = volume_of(self, path)?;
+        let (_, volume) = self.workload.volume(volume_name)?;
+        let namespace = self.workload.object.namespace();
+        volume_sources(volume).find_map(|source| key_at_path(source, namespace, &path_in_volume))
     }
+}
+
+/// Returns the Secret or ConfigMap of one source of a volume, and the key that the source shows at
+/// a path within the volume.
+fn key_at_path(source: &Value, namespace: &str, path: &str) -> Option<(ObjectKey, String)> {
+    for (kind, name_pointer) in NAMES {
+        let Some(name) = source.pointer(name_pointer).and_then(Value::as_str) else { continue };
+        let (reference_pointer, _) = name_pointer.rsplit_once('/')?;
+        let items = json::list(source, &format!("{reference_pointer}/items"));
+
+        // Without `items`, each key is a file of the same name.
+        let key = if items.is_empty() {
+            path
+        } else {
+            let item = items.iter().find(|item| item["path"] == path)?;
+            item.get("key").and_then(Value::as_str)?
+        };
+
+        let object = ObjectKey {
+            kind: kind.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        };
+        return Some((object, key.to_owned()));
+    }
+    None
 }
 
 #[cfg(test)]

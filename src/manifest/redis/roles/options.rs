@@ -1,20 +1,21 @@
-//! Adds options to the command that starts Redis or Sentinel, in a set in memory.
+//! Adds options to the command that starts Redis or Sentinel. It edits a manifest set in memory,
+//! not its files.
 
 use super::{
     ContainerId,
     script::{Runs, with_arguments},
 };
-use crate::manifest::{ManifestSet, object::json};
+use crate::manifest::{ManifestSet, Object, object::json};
 use serde_json::{Value, json};
 
+/// The fields of a container that make up its command line, in order.
+const COMMAND_FIELDS: [&str; 2] = ["command", "args"];
+
 impl ManifestSet {
-    /// A field of the workload that has this container.
+    /// Returns the field at `pointer` in the workload that has this container.
     pub(crate) fn field_mut(&mut self, id: &ContainerId, pointer: &str) -> Option<&mut Value> {
-        self.objects
-            .iter_mut()
-            .find(|object| object.key() == id.workload)?
-            .json
-            .pointer_mut(pointer)
+        let workload = self.objects.iter_mut().find(|object| object.key() == id.workload)?;
+        workload.json.pointer_mut(pointer)
     }
 
     /// Appends options to the command that starts the server: in an inline script, in a script of a
@@ -25,68 +26,116 @@ impl ManifestSet {
         runs: Runs,
         options: &[&str],
     ) -> Option<()> {
-        let mut found = false;
-        let mut edit = |script: &mut Value| {
-            if let Some(edited) = script.as_str().and_then(|text| with_options(text, runs, options))
-            {
-                (*script, found) = (edited.into(), true);
+        let container = self.field_mut(id, &id.pointer)?;
+        let mut has_edited_script = edit_inline_scripts(container, runs, options);
+
+        let file_names = possible_file_names(container);
+        for object in &mut self.objects {
+            if object.kind() == "ConfigMap" && object.namespace() == id.workload.namespace {
+                has_edited_script |= edit_script_files(object, &file_names, runs, options);
             }
-        };
-        let fields = self.field_mut(id, &id.pointer)?.as_object_mut().into_iter().flatten();
-        let mut lists: Vec<_> =
-            fields.filter(|(name, _)| matches!(name.as_str(), "command" | "args")).collect();
-        lists.sort_by_key(|(name, _)| *name == "args");
-        let (mut line, mut is_script) = (String::new(), false);
-        for word in lists.into_iter().filter_map(|(_, list)| list.as_array_mut()).flatten() {
-            if is_script {
-                edit(word);
-            }
-            let text = word.as_str().unwrap_or_default();
-            is_script = text.starts_with('-') && !text.starts_with("--") && text.contains('c');
-            line.extend([text, " "]);
         }
-        let named: Vec<&str> =
-            line.split(|letter: char| letter.is_whitespace() || "/;\"'".contains(letter)).collect();
-        let maps = self.objects.iter_mut().filter(|object| {
-            object.kind() == "ConfigMap" && object.namespace() == id.workload.namespace
-        });
-        let files = maps.filter_map(|map| map.json.get_mut("data")?.as_object_mut()).flatten();
-        files
-            .filter(|(name, _)| named.contains(&name.as_str()))
-            .for_each(|(_, script)| edit(script));
-        if !found {
-            let container = self.field_mut(id, &id.pointer)?;
-            let list =
-                if json::list(container, "/args").is_empty() && json::has(container, "/command") {
-                    "command"
-                } else {
-                    "args"
-                };
-            container[list] = json::list(&container[list], "")
-                .iter()
-                .cloned()
-                .chain(options.iter().map(|option| json!(option)))
-                .collect();
+
+        if !has_edited_script {
+            append_arguments(self.field_mut(id, &id.pointer)?, options);
         }
         Some(())
     }
 }
 
-/// The script with the options at the end of each command that starts this server; `None` if none
-/// does.
-fn with_options(script: &str, runs: Runs, options: &[&str]) -> Option<String> {
-    let is_plain = |word: &str| {
-        !word.is_empty()
-            && word.chars().all(|letter| letter.is_alphanumeric() || "-./_".contains(letter))
-    };
-    let quote = |word: &&str| {
-        if is_plain(word) {
-            (*word).to_owned()
-        } else {
-            format!("'{}'", word.replace('\'', "'\\''"))
+/// Adds the options to each word of the command line that follows a flag such as `-c` or `-ec`.
+/// Returns whether any of these scripts starts the server.
+fn edit_inline_scripts(container: &mut Value, runs: Runs, options: &[&str]) -> bool {
+    let mut has_edited = false;
+    let mut follows_script_flag = false;
+
+    for field in COMMAND_FIELDS {
+        let Some(words) = container.get_mut(field).and_then(Value::as_array_mut) else { continue };
+        for word in words {
+            if follows_script_flag {
+                has_edited |= edit_script(word, runs, options);
+            }
+            follows_script_flag = word.as_str().is_some_and(is_script_flag);
         }
+    }
+    has_edited
+}
+
+fn is_script_flag(word: &str) -> bool {
+    word.starts_with('-') && !word.starts_with("--") && word.contains('c')
+}
+
+/// Splits the container's command line into the pieces that may be the name of a script file.
+fn possible_file_names(container: &Value) -> Vec<String> {
+    let mut command_line = String::new();
+    for field in COMMAND_FIELDS {
+        let Some(words) = container[field].as_array() else { continue };
+        for word in words {
+            command_line.extend([word.as_str().unwrap_or_default(), " "]);
+        }
+    }
+
+    command_line
+        .split(|letter: char| letter.is_whitespace() || "/;\"'".contains(letter))
+        .map(str::to_owned)
+        .collect()
+}
+
+/// Adds the options to the files of a ConfigMap that have one of these names. Returns whether any
+/// of these files starts the server.
+fn edit_script_files(
+    config_map: &mut Object,
+    file_names: &[String],
+    runs: Runs,
+    options: &[&str],
+) -> bool {
+    let Some(files) = config_map.json.get_mut("data").and_then(Value::as_object_mut) else {
+        return false;
     };
-    with_arguments(script, runs, &options.iter().map(quote).collect::<Vec<_>>().join(" "))
+
+    let mut has_edited = false;
+    for (name, script) in files {
+        if file_names.contains(name) {
+            has_edited |= edit_script(script, runs, options);
+        }
+    }
+    has_edited
+}
+
+/// Adds the options to a script if it starts the server. Returns whether it does.
+fn edit_script(script: &mut Value, runs: Runs, options: &[&str]) -> bool {
+    let Some(edited) = script.as_str().and_then(|text| with_options(text, runs, options)) else {
+        return false;
+    };
+    *script = edited.into();
+    true
+}
+
+/// Appends the options to `args`, or to `command` if the container has only that.
+fn append_arguments(container: &mut Value, options: &[&str]) {
+    let has_only_command =
+        json::list(container, "/args").is_empty() && json::has(container, "/command");
+    let field = if has_only_command { "command" } else { "args" };
+
+    let mut words = json::list(&container[field], "").to_vec();
+    words.extend(options.iter().map(|option| json!(option)));
+    container[field] = Value::Array(words);
+}
+
+/// Returns the script with the options at the end of each command that starts this server. `None`
+/// if no command does.
+fn with_options(script: &str, runs: Runs, options: &[&str]) -> Option<String> {
+    let quoted: Vec<String> = options.iter().copied().map(quote_for_shell).collect();
+    with_arguments(script, runs, &quoted.join(" "))
+}
+
+fn quote_for_shell(word: &str) -> String {
+    let is_safe = |letter: char| letter.is_alphanumeric() || "-./_".contains(letter);
+    if !word.is_empty() && word.chars().all(is_safe) {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', "'\\''"))
+    }
 }
 
 #[cfg(test)]

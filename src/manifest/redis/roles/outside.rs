@@ -1,8 +1,10 @@
-//! Finds what a server may read from a volume whose content comes from outside the manifests. A run
-//! has only an empty volume.
+//! Finds the files that a server may read from an outside volume: one whose content does not come
+//! from the manifests, such as a hostPath or an existing `PersistentVolume`.
+//!
+//! In a run such a volume is empty, so the server may be configured differently from production.
 
 use super::{
-    Command, Config, Roles, Script, Server, Unknown, Volume,
+    Command, Config, Redis, Roles, Script, Server, Unknown, Volume,
     data::{self, clean},
     mounted,
     unresolved::shown,
@@ -17,8 +19,8 @@ use crate::{
 use serde_json::Value;
 use std::path::Path;
 
-/// Programs that make no file, unless their output is redirected.
-const MAKE_NO_FILE: &[&str] = &[
+/// Programs that create no file, unless their output is redirected.
+const PROGRAMS_THAT_MAKE_NO_FILE: &[&str] = &[
     "[", "[[", "cat", "cd", "chgrp", "chmod", "chown", "echo", "exit", "export", "fi", "ls",
     "mkdir", "set", "sleep", "sysctl", "test",
 ];
@@ -35,8 +37,8 @@ const SYSTEM_PATHS: &[&str] = &[
 ];
 
 impl Roles {
-    /// A record for each such volume of a server or an init container of its pod. It may hold
-    /// settings in any form.
+    /// Returns an assumption for each outside volume that the server or an init container of its
+    /// pod mounts. Such a volume may hold settings in any form.
     pub(crate) fn assumed_empty_volumes(
         &self,
         set: &Index<'_>,
@@ -44,16 +46,16 @@ impl Roles {
     ) -> Vec<Assumption> {
         let object = set.get(&server.id.workload).filter(|object| !object.is_of_compose());
         let Some(workload) = object.and_then(Workload::of) else { return Vec::new() };
-
-        let mut records = Vec::new();
-        for container in workload
+        let containers = workload
             .containers()
-            .filter(|container| container.init || container.name() == server.id.name)
-        {
+            .filter(|container| container.init || container.name() == server.id.name);
+
+        let mut assumptions = Vec::new();
+        for container in containers {
             for (_, mount) in container.items("volumeMounts") {
-                let path = clean(json::text(mount, "/mountPath"));
+                let path = mount_path(mount);
                 let Some(volume) = container.outside_volume(set, &path) else { continue };
-                if self.holds_data(&workload, mount) || decides_nothing(set, &container, &path) {
+                if self.holds_data(&workload, mount) || is_log_or_system(set, &container, &path) {
                     continue;
                 }
 
@@ -65,52 +67,60 @@ impl Roles {
                      from a ConfigMap",
                     server.id.workload
                 );
-                records.push(Assumption::new(Kind::Invented, Effect::Helps, subject, text));
+                assumptions.push(Assumption::new(Kind::Invented, Effect::Helps, subject, text));
             }
         }
-        records
+        assumptions
     }
 
-    /// Whether a mount of any container of the pod shows the data directory of one of its Redis.
+    /// Whether the mount, which may belong to any container of the pod, shows the data directory of
+    /// a Redis of that pod.
     fn holds_data(&self, workload: &Workload<'_>, mount: &Value) -> bool {
-        for redis in
-            self.redis.iter().filter(|redis| redis.server.id.workload == workload.object.key())
-        {
-            let Some(container) =
-                workload.containers().find(|container| container.name() == redis.server.id.name)
-            else {
-                continue;
-            };
-            let Some((volume, _, within)) = mounted::volume_of(&container, &redis.data.dir) else {
-                continue;
-            };
-            if volume == json::text(mount, "/name")
-                && Path::new(&within).starts_with(json::text(mount, "/subPath"))
-            {
-                return true;
-            }
-        }
-        false
+        self.redis
+            .iter()
+            .filter(|redis| redis.server.id.workload == workload.object.key())
+            .any(|redis| shows_data_directory(workload, mount, redis))
     }
 }
 
-/// Whether the mount at this path is a log folder or a system path, in the container or on the
-/// node.
-fn decides_nothing(set: &Index<'_>, container: &Container<'_>, path: &str) -> bool {
-    let is_of_system =
-        |path: &str| SYSTEM_PATHS.iter().any(|system| Path::new(path).starts_with(system));
-    let is_for_logs = path
-        .split('/')
-        .any(|folder| matches!(folder.rsplit(['-', '_']).next(), Some("log" | "logs")));
+fn shows_data_directory(workload: &Workload<'_>, mount: &Value, redis: &Redis) -> bool {
+    let container = workload.containers().find(|other| other.name() == redis.server.id.name);
+    let Some(container) = container else { return false };
+    let Some((volume, _, path_in_volume)) = mounted::volume_of(&container, &redis.data.dir) else {
+        return false;
+    };
+
+    volume == json::text(mount, "/name")
+        && Path::new(&path_in_volume).starts_with(json::text(mount, "/subPath"))
+}
+
+fn mount_path(mount: &Value) -> String {
+    clean(json::text(mount, "/mountPath"))
+}
+
+/// Whether the mount at this path is a log folder, or a system path in the container or on the
+/// node. Such a mount decides no setting.
+fn is_log_or_system(set: &Index<'_>, container: &Container<'_>, path: &str) -> bool {
+    if path.split('/').any(is_log_folder) || is_system_path(path) {
+        return true;
+    }
+
     let volume = data::behind(set, container, path.to_owned()).volume;
-    is_for_logs
-        || is_of_system(path)
-        || matches!(volume, Volume::HostPath { path: source } if is_of_system(&source))
+    matches!(volume, Volume::HostPath { path: node_path } if is_system_path(&node_path))
+}
+
+/// Whether the last word of a folder's name is `log` or `logs`.
+fn is_log_folder(name: &str) -> bool {
+    matches!(name.rsplit(['-', '_']).next(), Some("log" | "logs"))
+}
+
+fn is_system_path(path: &str) -> bool {
+    SYSTEM_PATHS.iter().any(|system_path| Path::new(path).starts_with(system_path))
 }
 
 impl Container<'_> {
-    /// Why a run cannot have this file, and the remedy; `None` unless it is on a volume that its
-    /// owner may have filled.
+    /// Explains why a run cannot have this file, and what the user can do. `None` unless the file
+    /// is on an outside volume.
     pub(crate) fn outside_file(&self, set: &Index<'_>, path: &str) -> Option<String> {
         let object = self.workload.object;
         if object.is_of_compose() {
@@ -126,8 +136,8 @@ impl Container<'_> {
     }
 }
 
-/// Notes the first such file of a server that no container may write. `directory` is where the
-/// server starts.
+/// Records in `config` the first config file that is on an outside volume and that no container may
+/// write. `directory` is the working directory of the server.
 pub(super) fn note(
     set: &Index<'_>,
     container: &Container<'_>,
@@ -135,44 +145,54 @@ pub(super) fn note(
     config: &mut Config,
 ) {
     for (file, place) in &config.missing {
-        if let Some(why) =
-            absolute(directory, file).and_then(|path| unwritten(set, container, &path))
+        if let Some(path) = absolute_path(directory, file)
+            && let Some(why) = why_unavailable(set, container, &path)
         {
             config.outside = Some(Unknown { why, place: place.clone() });
             return;
         }
     }
 
-    // A pattern may match more files there. A file that is mounted alone is a directory in a run,
-    // so a script writes to it in vain.
-    let read = config.files.iter().filter_map(|file| absolute(directory, &shown(file)));
-    let mut doubtful =
-        read.filter(|path| path.contains(['*', '?']) || is_mounted_alone(container, path));
-    let found = doubtful.find_map(|path| Some((unwritten(set, container, &path)?, path)));
-    if let Some((why, path)) = found {
-        let place = data::behind(set, container, path.clone()).place;
-        config.doubt(
-            format!("its configuration is in {path}, which no file of these manifests holds"),
-            place.clone(),
-        );
-        config.outside = Some(Unknown { why, place });
+    // A file that was read may be incomplete too. A pattern may match more files on the volume. A
+    // file that is mounted alone is a directory in a run, so a script cannot write to it.
+    let doubtful_paths: Vec<String> = config
+        .files
+        .iter()
+        .filter_map(|file| absolute_path(directory, &shown(file)))
+        .filter(|path| path.contains(['*', '?']) || is_mounted_alone(container, path))
+        .collect();
+    for path in doubtful_paths {
+        if let Some(why) = why_unavailable(set, container, &path) {
+            let place = data::behind(set, container, path.clone()).place;
+            config.doubt(
+                format!("its configuration is in {path}, which no file of these manifests holds"),
+                place.clone(),
+            );
+            config.outside = Some(Unknown { why, place });
+            return;
+        }
     }
 }
 
-/// `None` if a variable may decide the folder.
-fn absolute(directory: &str, file: &str) -> Option<String> {
+/// Resolves a file against the working directory. `None` if a variable may decide the folder.
+fn absolute_path(directory: &str, file: &str) -> Option<String> {
     if file.starts_with('/') {
         return Some(clean(file));
     }
-    Some(clean(&format!("{directory}/{file}"))).filter(|path| !path.contains('$'))
+
+    let path = clean(&format!("{directory}/{file}"));
+    if path.contains('$') { None } else { Some(path) }
 }
 
 fn is_mounted_alone(container: &Container<'_>, path: &str) -> bool {
-    container.items("volumeMounts").any(|(_, mount)| clean(json::text(mount, "/mountPath")) == path)
+    container.items("volumeMounts").any(|(_, mount)| mount_path(mount) == path)
 }
 
-fn unwritten(set: &Index<'_>, server: &Container<'_>, path: &str) -> Option<String> {
+/// Explains why a run cannot have the server's file. `None` if the file is not on an outside
+/// volume, or if any container of the manifests may create it.
+fn why_unavailable(set: &Index<'_>, server: &Container<'_>, path: &str) -> Option<String> {
     let why = server.outside_file(set, path)?;
+
     for container in set.all.workloads().flat_map(|workload| workload.containers()) {
         let has_access = container
             .items("volumeMounts")
@@ -184,28 +204,36 @@ fn unwritten(set: &Index<'_>, server: &Container<'_>, path: &str) -> Option<Stri
     Some(why)
 }
 
-/// Whether the container `other` can create the server's file through this mount.
+/// Whether the container `other` can create the server's file through its mount `other_mount`.
 fn gives_access(
     set: &Index<'_>,
     server: &Container<'_>,
     path: &str,
     other: &Container<'_>,
-    mount: &Value,
+    other_mount: &Value,
 ) -> bool {
-    let file = data::behind(set, server, path.to_owned());
-    let sub_path =
-        server.workload.object.str_at(&format!("{}/subPath", file.mount)).unwrap_or_default();
-    let is_the_file = file.mount_path == path && json::text(mount, "/subPath") == sub_path;
-    let within = mounted::volume_of(server, path).map(|(_, _, within)| within).unwrap_or_default();
-    let is_above = Path::new(&within).starts_with(json::text(mount, "/subPath"));
-    if is_the_file || !is_above || mount["readOnly"] == true {
+    let storage = data::behind(set, server, path.to_owned());
+    let server_sub_path =
+        server.workload.object.str_at(&format!("{}/subPath", storage.mount)).unwrap_or_default();
+    let other_sub_path = json::text(other_mount, "/subPath");
+    let path_in_volume = match mounted::volume_of(server, path) {
+        Some((_, _, path_in_volume)) => path_in_volume,
+        None => String::new(),
+    };
+
+    let mounts_file_alone = storage.mount_path == path && other_sub_path == server_sub_path;
+    let is_above_file = Path::new(&path_in_volume).starts_with(other_sub_path);
+    let is_read_only = other_mount["readOnly"] == true;
+    if mounts_file_alone || !is_above_file || is_read_only {
         return false;
     }
 
-    let is_private = matches!(file.volume, Volume::Template { .. })
-        && other.workload.object.key() != server.workload.object.key();
-    !is_private
-        && data::behind(set, other, clean(json::text(mount, "/mountPath"))).volume == file.volume
+    // Claim templates of different workloads are different volumes, even if their names are equal.
+    let is_other_workload = other.workload.object.key() != server.workload.object.key();
+    if is_other_workload && matches!(storage.volume, Volume::Template { .. }) {
+        return false;
+    }
+    data::behind(set, other, mount_path(other_mount)).volume == storage.volume
 }
 
 fn may_make_files(set: &Index<'_>, container: &Container<'_>) -> bool {
@@ -218,11 +246,16 @@ fn may_make_file(command: &Command) -> bool {
     if command.output.as_ref().is_some_and(|path| !path.starts_with("/sys/")) {
         return true;
     }
+    // The commands of a script that is followed are listed too, and are judged by themselves.
+    if command.is_followed {
+        return false;
+    }
 
     let program = command.program();
-    let is_of_redis =
-        ["-server", "-sentinel", "-cli"].iter().any(|end| products::is_redis_with(program, end));
-    !(command.is_followed || is_of_redis || MAKE_NO_FILE.contains(&program))
+    let is_redis_program = ["-server", "-sentinel", "-cli"]
+        .iter()
+        .any(|suffix| products::is_redis_with(program, suffix));
+    !is_redis_program && !PROGRAMS_THAT_MAKE_NO_FILE.contains(&program)
 }
 
 #[cfg(test)]

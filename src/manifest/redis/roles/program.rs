@@ -1,7 +1,10 @@
-//! What a container runs: Redis, Sentinel or something else, and with which arguments.
+//! Decides whether a container runs Redis, Sentinel or something else, and with which arguments.
+//!
+//! It applies the image's entry point to the container's `command` and `args`, and then follows the
+//! scripts that these call.
 
 use super::{
-    Unknown,
+    REDIS_PORT, SENTINEL_PORT, Unknown,
     disk::{Disk, Written},
     entrypoint::{self, Entered},
     environment::{self, Variable},
@@ -17,83 +20,100 @@ use crate::{
         object::{guard::Guard, image::is_name_of_a_server},
     },
 };
+use std::collections::BTreeMap;
 
-/// A container's start.
+/// Names of images that run Redis, besides the names of the products themselves.
+const REDIS_EDITIONS: &[&str] = &[
+    "redis-stack",
+    "redis-stack-server",
+    "redis-cluster",
+    "rejson",
+    "valkey-bundle",
+    "valkey-cluster",
+];
+
+/// Words in the name of an image or a container that show that it is a tool, and not a server.
+const TOOL_WORDS: &[&str] =
+    &["exporter", "proxy", "commander", "insight", "operator", "ui", "admin", "backup", "cli"];
+
+/// Options that suggest that a container runs Redis.
+const REDIS_OPTIONS: &[&str] =
+    &["--appendonly", "--requirepass", "--maxmemory", "--replicaof", "--save"];
+
+/// The result of reading a container's start command and scripts.
 #[derive(Debug)]
 pub(super) struct Start {
     pub(super) runs: Runs,
-    /// Its server, where its words lead to one.
+    /// The command that most likely starts the server. `None` if no such command was found.
     pub(super) server: Option<Launch>,
-    /// Each command that may start a server.
+    /// The location of each command that may start a server.
     pub(super) commands: Vec<Place>,
-    /// Why its server may be started otherwise than it seems.
+    /// Why the server may be started differently from what `server` says.
     pub(super) hidden: Option<Unknown>,
-    /// A way through its script makes it a replica.
+    /// Whether some path through the script starts the server as a replica.
     pub(super) may_follow: bool,
-    /// Its image makes settings of its own.
+    /// Whether the image makes settings of its own.
     pub(super) is_configured_by_image: bool,
 }
 
-/// Whether a container's image is Redis or one of its forks: by the last part of its name, or by
-/// two of these: a word in the name of the image or the container, the port, and an option of
-/// Redis.
+/// Whether a container's image is Redis or one of its forks.
+///
+/// A known image name decides. Otherwise two of three signs must hold: a product's name in the name
+/// of the image or the container, a Redis port, and a Redis option.
 fn is_redis_image(container: &Container<'_>) -> bool {
-    const EDITIONS: &[&str] = &[
-        "redis-stack",
-        "redis-stack-server",
-        "redis-cluster",
-        "rejson",
-        "valkey-bundle",
-        "valkey-cluster",
-    ];
-    const OTHERS: &[&str] =
-        &["exporter", "proxy", "commander", "insight", "operator", "ui", "admin", "backup", "cli"];
-    const OPTIONS: &[&str] =
-        &["--appendonly", "--requirepass", "--maxmemory", "--replicaof", "--save"];
     let image = container.image();
-    let words: Vec<&str> = [image.base(), container.name()]
-        .into_iter()
-        .flat_map(|name| name.split(['-', '_']))
-        .collect();
-    let is_other = OTHERS.iter().any(|other| words.contains(other))
-        || image.is_relay()
-        || image.is_other_server();
-    let signs = [
-        words.iter().any(|word| products::is_redis(word)),
-        has_redis_port(container),
-        container.items("args").any(|(_, word)| {
-            word.as_str()
-                .and_then(|word| word.split(' ').next())
-                .is_some_and(|word| OPTIONS.contains(&word))
-        }),
-    ];
-    let is_known = products::is_redis(image.base())
-        || EDITIONS.contains(&image.base())
-        || is_sentinel_image(image.base());
-    is_known || !is_other && signs.into_iter().filter(|sign| *sign).count() >= 2
+    let base = image.base();
+    if products::is_redis(base) || REDIS_EDITIONS.contains(&base) || is_sentinel_image(base) {
+        return true;
+    }
+
+    let name_words: Vec<&str> =
+        [base, container.name()].into_iter().flat_map(|name| name.split(['-', '_'])).collect();
+    let is_tool = TOOL_WORDS.iter().any(|word| name_words.contains(word));
+    if is_tool || image.is_relay() || image.is_other_server() {
+        return false;
+    }
+
+    let has_product_name = name_words.iter().any(|word| products::is_redis(word));
+    let signs = [has_product_name, has_redis_port(container), has_redis_option(container)];
+    signs.into_iter().filter(|sign| *sign).count() >= 2
 }
 
-/// Whether a container that starts what its image says is a Sentinel.
+fn has_redis_port(container: &Container<'_>) -> bool {
+    container.ports().iter().any(|port| [REDIS_PORT, SENTINEL_PORT].contains(port))
+}
+
+fn has_redis_option(container: &Container<'_>) -> bool {
+    container
+        .items("args")
+        .filter_map(|(_, argument)| argument.as_str()?.split(' ').next())
+        .any(|first_word| REDIS_OPTIONS.contains(&first_word))
+}
+
+/// Whether the container is a Sentinel, if it runs the default program of its image.
 fn is_sentinel_by_image(container: &Container<'_>) -> bool {
-    let ports = container.ports();
-    is_sentinel_image(container.image().base())
-        || (ports.contains(&26379) && !ports.contains(&6379))
+    is_sentinel_image(container.image().base()) || has_only_sentinel_port(container)
 }
 
 fn is_sentinel_image(base: &str) -> bool {
     products::is_redis_with(base, "-sentinel")
 }
 
-/// Whether the image may set variables of its own that a script asks for: that of the official ones
-/// is known, and sets none that matter.
+fn has_only_sentinel_port(container: &Container<'_>) -> bool {
+    let ports = container.ports();
+    ports.contains(&SENTINEL_PORT) && !ports.contains(&REDIS_PORT)
+}
+
+/// Whether the image may set variables of its own that a script reads. The official images are
+/// known to set none that matter.
 pub(super) fn image_sets_variables(container: &Container<'_>) -> bool {
     let image = container.image();
     !image.is_official()
         && !matches!(image.repository.as_str(), "library/busybox" | "library/alpine")
 }
 
-/// A reader that knows the variables and files of the container, and the words that the container
-/// starts.
+/// Returns a script reader that knows the container's variables and files, and the command that the
+/// container starts.
 pub(super) fn reader<'r>(
     links: &ServiceLinks<'_>,
     container: &'r Container<'r>,
@@ -102,57 +122,74 @@ pub(super) fn reader<'r>(
     written: &'r mut Written,
     guard: &Guard,
 ) -> (Reader<'r>, Entered) {
-    let mut known = environment::known(environment);
+    let mut values = variable_values(links, container, environment, files);
+    let mut words = expanded_words(container, "command", &values, guard);
+    words.extend(expanded_words(container, "args", &values, guard));
+
+    let is_redis = is_redis_image(container);
+    let default_program = if !is_redis {
+        None
+    } else if is_sentinel_by_image(container) {
+        Some("redis-sentinel")
+    } else {
+        Some("redis-server")
+    };
+    let start_command = entrypoint::enter(container, words, default_program, environment, files);
+
+    // Every container has this variable. It is added only now, because Kubernetes does not expand
+    // it in `command` and `args`.
+    values.entry("HOSTNAME".to_owned()).or_insert_with(|| unknown("HOSTNAME"));
+
+    let disk = Disk { container: Some(container), mounted: files, written };
+    let mut reader = Reader::new(disk, values, image_sets_variables(container));
+    reader.guard = guard.clone();
+    reader.entrypoint_starts_redis =
+        is_redis || has_redis_port(container) || is_name_of_a_server(container.name());
+    (reader, start_command)
+}
+
+/// Returns the values of the container's variables by name. Each Service variable that its command
+/// line or files mention is added as unknown.
+fn variable_values(
+    links: &ServiceLinks<'_>,
+    container: &Container<'_>,
+    environment: &[Variable],
+    files: &[File],
+) -> BTreeMap<String, String> {
     let words = ["command", "args"]
         .into_iter()
         .flat_map(|field| container.items(field))
         .filter_map(|(_, word)| word.as_str());
-    for name in links
-        .service_variables(container, words.chain(files.iter().map(|file| file.content.as_str())))
-    {
-        known.entry(name.to_owned()).or_insert_with(|| unknown(name));
+    let file_contents = files.iter().map(|file| file.content.as_str());
+
+    let mut values = environment::known(environment);
+    for name in links.service_variables(container, words.chain(file_contents)) {
+        values.entry(name.to_owned()).or_insert_with(|| unknown(name));
     }
-    let owner = container.workload.object;
-    let fields = |field: &str| -> Vec<Word> {
-        let words = container.items(field).filter_map(|(at, word)| Some((word.as_str()?, at)));
-        words
-            .map_while(|(word, at)| {
-                Some((
-                    expand_within(guard, word, &|name| known.get(name).cloned()).ok()?,
-                    owner.place_of(&at),
-                ))
-            })
-            .collect()
-    };
-    let is_redis = is_redis_image(container);
-    let server = is_redis
-        .then(|| if is_sentinel_by_image(container) { "redis-sentinel" } else { "redis-server" });
-    let entered = entrypoint::enter(
-        container,
-        [fields("command"), fields("args")].concat(),
-        server,
-        environment,
-        files,
-    );
-    // A container has it whatever its manifests say; a word of theirs cannot name it.
-    known.entry("HOSTNAME".to_owned()).or_insert_with(|| unknown("HOSTNAME"));
-    let mut reader = Reader::new(
-        Disk { container: Some(container), mounted: files, written },
-        known,
-        image_sets_variables(container),
-    );
-    reader.guard = guard.clone();
-    reader.entrypoint_starts_redis =
-        is_redis || has_redis_port(container) || is_name_of_a_server(container.name());
-    (reader, entered)
+    values
 }
 
-fn has_redis_port(container: &Container<'_>) -> bool {
-    container.ports().iter().any(|port| [6379, 26379].contains(port))
+/// Returns the words of `command` or `args` with each `$(NAME)` expanded. It stops at the first
+/// word that the guard refuses.
+fn expanded_words(
+    container: &Container<'_>,
+    field: &str,
+    values: &BTreeMap<String, String>,
+    guard: &Guard,
+) -> Vec<Word> {
+    let look_up = |name: &str| values.get(name).cloned();
+
+    let mut words = Vec::new();
+    for (pointer, item) in container.items(field) {
+        let Some(word) = item.as_str() else { continue };
+        let Ok(expanded) = expand_within(guard, word, &look_up) else { break };
+        words.push((expanded, container.workload.object.place_of(&pointer)));
+    }
+    words
 }
 
-/// Reads what the container starts. `environment` and `files` are those of the container, `written`
-/// is what earlier ones wrote.
+/// Reads the container's start command and the scripts that it calls. `environment` and `files`
+/// belong to the container, and `written` has the files that earlier containers wrote.
 pub(super) fn start(
     links: &ServiceLinks<'_>,
     container: &Container<'_>,
@@ -161,72 +198,85 @@ pub(super) fn start(
     written: &mut Written,
     guard: &Guard,
 ) -> Start {
-    let (mut reader, Entered { words, configures: is_configured_by_image }) =
+    let (mut script_reader, start_command) =
         reader(links, container, environment, files, written, guard);
-    let owner = container.workload.object;
-    reader.start(words);
-    let hidden = reader.hidden.into_iter().next().map(|(what, place)| Unknown {
-        why: format!("a part of its start is {what}, which no file of these manifests holds"),
-        place,
-    });
-    let refused =
-        guard.check().err().map(|refused| format!("its environment or start script {refused}"));
-    let hidden =
-        refused.map(|why| Unknown { why, place: owner.place_of(&container.pointer) }).or(hidden);
-    let may_follow = reader.servers.iter().any(follows);
-    let several =
-        reader.servers.iter().filter(|server| !server.helps && !follows(server)).count() > 1;
-    let commands = reader.servers.iter().map(|server| server.place.clone()).collect();
-    match chosen(container, reader.servers) {
-        Some(server) => {
-            let choice = || Unknown {
-                why: "its start script can start the server in more than one way".to_owned(),
-                place: server.place.clone(),
-            };
-            Start {
-                runs: server.runs,
-                hidden: hidden.or_else(|| several.then(choice)),
-                server: Some(server),
-                commands,
-                may_follow,
-                is_configured_by_image,
-            }
-        }
-        None => {
-            let runs = match (
-                hidden.is_some() && (is_redis_image(container) || has_redis_port(container)),
-                is_sentinel_by_image(container),
-            ) {
-                (false, _) => Runs::Other,
-                (true, true) => Runs::Sentinel,
-                (true, false) => Runs::Redis,
-            };
-            Start { runs, server: None, commands, hidden, may_follow, is_configured_by_image }
-        }
+    script_reader.start(start_command.words);
+    let mut hidden = why_incomplete(container, &script_reader.hidden, guard);
+
+    let launches = script_reader.servers;
+    let may_follow = launches.iter().any(starts_replica);
+    let master_launches =
+        launches.iter().filter(|launch| !launch.helps && !starts_replica(launch)).count();
+    let commands = launches.iter().map(|launch| launch.place.clone()).collect();
+    let server = most_likely_launch(container, launches);
+
+    let runs = match &server {
+        Some(launch) => launch.runs,
+        None if hidden.is_some() => guess_from_image_and_ports(container),
+        None => Runs::Other,
+    };
+    if let Some(launch) = &server
+        && hidden.is_none()
+        && master_launches > 1
+    {
+        let why = "its start script can start the server in more than one way".to_owned();
+        hidden = Some(Unknown { why, place: launch.place.clone() });
+    }
+
+    let is_configured_by_image = start_command.configures;
+    Start { runs, server, commands, hidden, may_follow, is_configured_by_image }
+}
+
+/// Returns why the start could not be read to its end, or `None` if it was. `unread_parts` are the
+/// scripts and programs that the script reader could not follow.
+fn why_incomplete(
+    container: &Container<'_>,
+    unread_parts: &[Word],
+    guard: &Guard,
+) -> Option<Unknown> {
+    if let Err(refused) = guard.check() {
+        return Some(Unknown {
+            why: format!("its environment or start script {refused}"),
+            place: container.workload.object.place_of(&container.pointer),
+        });
+    }
+
+    let (part, place) = unread_parts.first()?;
+    Some(Unknown {
+        why: format!("a part of its start is {part}, which no file of these manifests holds"),
+        place: place.clone(),
+    })
+}
+
+/// Guesses what a container runs when its start cannot be read.
+fn guess_from_image_and_ports(container: &Container<'_>) -> Runs {
+    if !is_redis_image(container) && !has_redis_port(container) {
+        Runs::Other
+    } else if is_sentinel_by_image(container) {
+        Runs::Sentinel
+    } else {
+        Runs::Redis
     }
 }
 
-fn follows(server: &Launch) -> bool {
-    server
+fn starts_replica(launch: &Launch) -> bool {
+    launch
         .arguments
         .iter()
-        .any(|(word, _)| ["--replicaof", "--slaveof"].iter().any(|option| word.starts_with(option)))
+        .any(|(word, _)| word.starts_with("--replicaof") || word.starts_with("--slaveof"))
 }
 
-/// The server among all that a script names. One that stays goes before one that only helps the
-/// start, a master before a replica; where Redis and Sentinel are both there, the container's ports
-/// decide. Of equal ones the one that says most is likely, and then the last, to which a script
-/// comes when nothing is special.
-fn chosen(container: &Container<'_>, servers: Vec<Launch>) -> Option<Launch> {
-    let ports = container.ports();
-    let is_sentinel = ports.contains(&26379) && !ports.contains(&6379);
-    let rank = |server: &Launch| {
-        (
-            !server.helps,
-            (server.runs == Runs::Sentinel) == is_sentinel,
-            !follows(server),
-            server.arguments.len(),
-        )
-    };
-    servers.into_iter().max_by_key(rank)
+/// Chooses the container's server among all that a script may start. It prefers, in this order:
+///
+/// 1. a server that keeps running over one that only helps the start,
+/// 2. Redis or Sentinel, as the container's ports suggest,
+/// 3. a master over a replica,
+/// 4. the command with the most arguments,
+/// 5. the last command, which a script reaches when no special case applies.
+fn most_likely_launch(container: &Container<'_>, launches: Vec<Launch>) -> Option<Launch> {
+    let expects_sentinel = has_only_sentinel_port(container);
+    launches.into_iter().max_by_key(|launch| {
+        let fits_ports = (launch.runs == Runs::Sentinel) == expects_sentinel;
+        (!launch.helps, fits_ports, !starts_replica(launch), launch.arguments.len())
+    })
 }

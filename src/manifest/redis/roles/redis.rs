@@ -1,143 +1,229 @@
-//! Puts together what one Redis or Sentinel is: configuration, ports, data, password.
+//! Builds the description of one Redis or Sentinel from its container: its configuration, ports,
+//! data directory and password.
 
 use super::{
-    Config, ContainerId, Monitor, Password, Redis, Seen, Sentinel, Server, Tls, Unknown, around,
-    conf, data,
+    Config, ContainerId, Monitor, Password, REDIS_PORT, Redis, SENTINEL_PORT, Seen, Sentinel,
+    Server, Setting, Tls, Unknown, Variable, around, conf, data,
     disk::Disk,
-    entrypoint, environment, mounted, outside,
+    entrypoint, environment,
+    mounted::{self, File},
+    outside,
+    script::Launch,
     unresolved::{is_open, shown, unknown},
 };
 use crate::{
     base::redact::names::{Kind, mentions},
-    manifest::{Family, Index, ManifestSet, ObjectKey, Place, Workload, object::guard::Guard},
+    manifest::{
+        Container, Family, Index, ManifestSet, ObjectKey, Place, Workload, object::guard::Guard,
+    },
 };
 use serde_json::Value;
 
-/// The configuration that the container's server would have.
-fn config(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Config {
-    let (mut config, guard) = (Config::default(), Guard::default());
-    let open = |path: &str| disk.open(path);
-    if seen.start.is_configured_by_image {
-        entrypoint::configure(&seen.container, &seen.environment, disk, &mut config);
-    }
-    let Some(server) = &seen.start.server else { return config };
-    let mut arguments = server.arguments.as_slice();
-    // The first word is a file, unless it is an option; a dash is what it is given on its standard
-    // input.
-    if let Some(((file, place), rest)) =
-        arguments.split_first().filter(|((first, _), _)| first == "-" || !first.starts_with('-'))
-    {
-        if file != "-" {
-            config.include(file, place, &guard, &open);
-        } else if server.input.is_empty() {
-            config.doubt("it reads its configuration from a program".to_owned(), place.clone());
-        } else {
-            server
-                .input
-                .iter()
-                .for_each(|(text, place)| config.read(text, place, false, &guard, &open));
-        }
-        arguments = rest;
-    }
-    for (line, place) in conf::lines_of(arguments) {
-        config.read(&line, &place, true, &guard, &open);
-    }
-    for (name, variable) in seen.container.workload.object.unset_settings() {
-        let place = config.setting(name).map(|setting| setting.place.clone());
-        place.iter().for_each(|place| config.put(name, &unknown(variable), place));
-    }
-    outside::note(set, &seen.container, &shown(&working(seen).0), &mut config);
-    config
-}
+/// The settings that, together with `dir`, decide which data a Redis keeps.
+const DATA_SETTINGS: [&str; 3] = ["appendonly", "save", "maxmemory"];
 
-pub(super) fn redis(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Redis {
-    let (container, workload) = (&seen.container, &seen.container.workload);
-    let config = config(set, seen, disk);
-    // A port that is not known is most likely the one that the container names; nobody believes it
-    // before it has answered.
-    let guessed = config.unknown("port").and_then(|_| container.ports().into_iter().next());
-    let port = guessed.or_else(|| config.value("port")?.parse().ok()).unwrap_or(6379);
-    let (working, place) = working(seen);
+/// Sentinel's default for `down-after-milliseconds`.
+const DEFAULT_DOWN_AFTER_MS: u64 = 30_000;
+/// Sentinel's default for `failover-timeout`.
+const DEFAULT_FAILOVER_TIMEOUT_MS: u64 = 180_000;
+
+/// Describes a container that runs Redis.
+pub(super) fn redis(set: &Index<'_>, inspected: &Seen<'_>, disk: &Disk<'_>) -> Redis {
+    let container = &inspected.container;
+    let workload = &container.workload;
+    let config = read_config(set, inspected, disk);
+    let port = redis_port(container, &config);
+
+    let working_directory = WorkingDirectory::find(inspected);
     let dir = config.value("dir").unwrap_or_default();
-    let unknown_dir = config.unknown("dir").or_else(|| {
-        let is_of_image =
-            !container.image().is_official() && container.image().family() != Some(Family::Bitnami);
-        let why = match seen.start.server.as_ref().and_then(|server| server.directory.as_ref()) {
-            _ if is_open(&working) => format!(
-                "it starts in the directory {:?}, which only the running container knows",
-                shown(&working)
-            ),
-            None if is_of_image && container.json["workingDir"].is_null() => {
-                format!("it starts in the directory that {} names", container.image())
-            }
-            _ => return None,
-        };
-        (!dir.starts_with('/')).then_some(Unknown { why, place })
-    });
-    let data = data::behind(set, container, data::clean(&below(&shown(&working), dir)));
+    let mut unknown_dir = config.unknown("dir");
+    if unknown_dir.is_none() && !dir.starts_with('/') {
+        unknown_dir = working_directory.why_unknown(container);
+    }
+    let data_directory = data::clean(&resolve_path(&shown(&working_directory.path), dir));
+
     let replicates = config.setting("replicaof").is_some()
-        || seen.start.may_follow
-        || seen.environment.iter().any(|variable| {
-            variable.name.ends_with("_REPLICATION_MODE")
-                && matches!(variable.value.as_deref(), Some("slave" | "replica"))
-        });
+        || inspected.start.may_follow
+        || inspected.environment.iter().any(selects_replica_mode);
+
     Redis {
-        password: password(seen, &config),
-        hidden_start: seen.start.hidden.clone(),
-        data,
+        password: required_password(inspected, &config),
+        hidden_start: inspected.start.hidden.clone(),
+        data: data::behind(set, container, data_directory),
         unknown_dir,
         replicates,
         budgets: around::selecting(set, workload, "PodDisruptionBudget", "/spec/selector"),
         policies: around::selecting(set, workload, "NetworkPolicy", "/spec/podSelector"),
-        server: Server::of(set, seen, port, config),
+        server: Server::from_container(set, inspected, port, config),
     }
 }
 
-/// The directory in which the server is started, and where that is decided: the container's, or
-/// where its script went before.
-fn working(seen: &Seen<'_>) -> (String, Place) {
-    let (container, owner) = (&seen.container, seen.container.workload.object);
-    let of_image = if container.image().family() == Some(Family::Bitnami) { "/" } else { "/data" };
-    let given = container.json.get("workingDir").and_then(Value::as_str).unwrap_or(of_image);
-    match seen.start.server.as_ref().and_then(|server| server.directory.clone()) {
-        Some((folder, place)) => (below(given, &folder), place),
-        None => (given.to_owned(), owner.place_of(&container.pointer)),
+/// Describes a container that runs Sentinel.
+pub(super) fn sentinel(set: &Index<'_>, inspected: &Seen<'_>, disk: &Disk<'_>) -> Sentinel {
+    let config = read_config(set, inspected, disk);
+    let port = configured_port(&config).unwrap_or(SENTINEL_PORT);
+    let monitors = read_monitors(&config);
+    Sentinel { monitors, server: Server::from_container(set, inspected, port, config) }
+}
+
+/// Returns the configuration that the container's server would have.
+fn read_config(set: &Index<'_>, inspected: &Seen<'_>, disk: &Disk<'_>) -> Config {
+    let container = &inspected.container;
+    let mut config = Config::default();
+    if inspected.start.is_configured_by_image {
+        entrypoint::configure(container, &inspected.environment, disk, &mut config);
+    }
+
+    let Some(launch) = &inspected.start.server else { return config };
+    read_command_line(launch, disk, &mut config);
+
+    // A setting that comes from an unset Compose variable is unknown.
+    for (name, variable) in container.workload.object.unset_settings() {
+        if let Some(setting) = config.setting(name) {
+            let place = setting.place.clone();
+            config.put(name, &unknown(variable), &place);
+        }
+    }
+
+    let working_directory = WorkingDirectory::find(inspected);
+    outside::note(set, container, &shown(&working_directory.path), &mut config);
+    config
+}
+
+/// Adds the config file and the options of the server's command line to `config`.
+fn read_command_line(launch: &Launch, disk: &Disk<'_>, config: &mut Config) {
+    let guard = Guard::default();
+    let open_file = |path: &str| disk.open(path);
+
+    // The first argument is a config file, unless it is an option. `-` is the standard input.
+    let options = match launch.arguments.split_first() {
+        Some(((first, place), options)) if first == "-" => {
+            if launch.input.is_empty() {
+                config.doubt("it reads its configuration from a program".to_owned(), place.clone());
+            }
+            for (text, origin) in &launch.input {
+                config.read(text, origin, false, &guard, &open_file);
+            }
+            options
+        }
+        Some(((first, place), options)) if !first.starts_with('-') => {
+            config.include(first, place, &guard, &open_file);
+            options
+        }
+        _ => launch.arguments.as_slice(),
+    };
+
+    for (line, place) in conf::lines_of(options) {
+        config.read(&line, &place, true, &guard, &open_file);
     }
 }
 
-/// A path as a process in this directory takes it.
-fn below(directory: &str, path: &str) -> String {
+fn redis_port(container: &Container<'_>, config: &Config) -> u16 {
+    // An unknown port is most likely the one that the container declares. This guess is not relied
+    // on until the server has answered there.
+    if config.unknown("port").is_some()
+        && let Some(declared) = container.ports().first()
+    {
+        return *declared;
+    }
+    configured_port(config).unwrap_or(REDIS_PORT)
+}
+
+fn configured_port(config: &Config) -> Option<u16> {
+    config.value("port")?.parse().ok()
+}
+
+fn selects_replica_mode(variable: &Variable) -> bool {
+    variable.name.ends_with("_REPLICATION_MODE")
+        && matches!(variable.value.as_deref(), Some("slave" | "replica"))
+}
+
+/// The directory in which the server is started.
+struct WorkingDirectory {
+    /// The path, which may have unresolved parts.
+    path: String,
+    /// The location that decides the path.
+    place: Place,
+    /// Whether the start script changes to the directory. Otherwise it is the container's.
+    is_set_by_script: bool,
+}
+
+impl WorkingDirectory {
+    fn find(inspected: &Seen<'_>) -> Self {
+        let container = &inspected.container;
+        let image_default =
+            if container.image().family() == Some(Family::Bitnami) { "/" } else { "/data" };
+        let initial =
+            container.json.get("workingDir").and_then(Value::as_str).unwrap_or(image_default);
+
+        let launch = inspected.start.server.as_ref();
+        match launch.and_then(|launch| launch.directory.as_ref()) {
+            Some((folder, place)) => Self {
+                path: resolve_path(initial, folder),
+                place: place.clone(),
+                is_set_by_script: true,
+            },
+            None => Self {
+                path: initial.to_owned(),
+                place: container.workload.object.place_of(&container.pointer),
+                is_set_by_script: false,
+            },
+        }
+    }
+
+    /// Returns why the path is only a guess, or `None` if it is known.
+    fn why_unknown(&self, container: &Container<'_>) -> Option<Unknown> {
+        let image = container.image();
+        let is_known_image = image.is_official() || image.family() == Some(Family::Bitnami);
+        let is_set_by_image = !self.is_set_by_script && container.json["workingDir"].is_null();
+
+        let why = if is_open(&self.path) {
+            format!(
+                "it starts in the directory {:?}, which only the running container knows",
+                shown(&self.path)
+            )
+        } else if is_set_by_image && !is_known_image {
+            format!("it starts in the directory that {image} names")
+        } else {
+            return None;
+        };
+        Some(Unknown { why, place: self.place.clone() })
+    }
+}
+
+/// Resolves a path as a process in this directory would.
+fn resolve_path(directory: &str, path: &str) -> String {
     if path.starts_with('/') { path.to_owned() } else { format!("{directory}/{path}") }
 }
 
-/// The password that clients must give, traced back to its Secret where its text leads there.
-fn password(seen: &Seen<'_>, config: &Config) -> Option<Password> {
+/// Returns the password that clients must give, traced back to its Secret where that is possible.
+fn required_password(inspected: &Seen<'_>, config: &Config) -> Option<Password> {
     let setting = config.setting("requirepass")?;
     let text = setting.values.first().filter(|text| !text.is_empty())?;
-    // A name that could not be filled in stands for a value that only the cluster knows.
-    let name = text.trim_start_matches(['$', '(', '{']).trim_end_matches([')', '}']);
-    let is_open = setting.open;
-    let by_name = seen.environment.iter().find(|variable| is_open && variable.name == name);
-    let by_value = seen.environment.iter().find(|variable| {
-        !is_open && variable.value.as_deref().map(str::trim) == Some(text.as_str())
-    });
-    let from_file = seen
-        .files
-        .iter()
-        .find(|file| file.content.trim() == text)
-        .and_then(|file| Some((file.from.clone()?, file.path.rsplit('/').next()?.to_owned())));
-    Some(match by_name.or(by_value) {
-        Some(variable) => Password {
-            value: variable.value.clone(),
-            source: variable.source.clone(),
-            place: setting.place.clone(),
-        },
-        None => Password {
-            value: Some(text.clone()).filter(|_| !is_open),
-            source: from_file,
-            place: setting.place.clone(),
-        },
-    })
+    let place = setting.place.clone();
+
+    let mut variables = inspected.environment.iter();
+    let variable = if setting.open {
+        // The text is a reference that could not be expanded, because only the cluster knows it.
+        let name = text.trim_start_matches(['$', '(', '{']).trim_end_matches([')', '}']);
+        variables.find(|variable| variable.name == name)
+    } else {
+        variables.find(|variable| variable.value.as_deref().map(str::trim) == Some(text.as_str()))
+    };
+    if let Some(Variable { value, source, .. }) = variable {
+        return Some(Password { value: value.clone(), source: source.clone(), place });
+    }
+
+    let file = inspected.files.iter().find(|file| file.content.trim() == text);
+    let value = if setting.open { None } else { Some(text.clone()) };
+    Some(Password { value, source: file.and_then(source_and_file_name), place })
+}
+
+/// Returns the ConfigMap or Secret of a mounted file, and the file's name as the key.
+fn source_and_file_name(file: &File) -> Option<(ObjectKey, String)> {
+    let source = file.from.clone()?;
+    let file_name = file.path.rsplit('/').next()?;
+    Some((source, file_name.to_owned()))
 }
 
 impl Redis {
@@ -145,101 +231,107 @@ impl Redis {
         self.server.config.is_on("cluster-enabled", false)
     }
 
-    /// The settings that decide what it keeps and that the manifests do not show, each with the
-    /// reason.
+    /// Returns the settings that decide which data this Redis keeps and that the manifests do not
+    /// show, each with the reason.
     pub(crate) fn unknown_settings(&self) -> Vec<(&'static str, Unknown)> {
-        let config = &self.server.config;
-        let unknown = |name| {
-            config
-                .unknown(name)
-                .or_else(|| self.hidden_start.clone().filter(|_| config.setting(name).is_none()))
-        };
-        let directory = self
-            .unknown_dir
-            .clone()
-            .or_else(|| unknown("dir").filter(|_| self.server.starts.is_empty()));
-        let all = ["appendonly", "save", "maxmemory"]
-            .map(|name| (name, unknown(name)))
-            .into_iter()
-            .chain([("dir", directory)]);
-        all.filter_map(|(name, unknown)| Some((name, unknown?))).collect()
+        let mut settings = Vec::new();
+        for name in DATA_SETTINGS {
+            if let Some(reason) = self.why_setting_is_unknown(name) {
+                settings.push((name, reason));
+            }
+        }
+
+        let mut unknown_dir = self.unknown_dir.clone();
+        if unknown_dir.is_none() && self.server.starts.is_empty() {
+            unknown_dir = self.why_setting_is_unknown("dir");
+        }
+        if let Some(reason) = unknown_dir {
+            settings.push(("dir", reason));
+        }
+        settings
     }
 
+    fn why_setting_is_unknown(&self, name: &str) -> Option<Unknown> {
+        let config = &self.server.config;
+        if let Some(reason) = config.unknown(name) {
+            return Some(reason);
+        }
+
+        // A hidden part of the start may make a setting that the manifests do not write.
+        if config.setting(name).is_none() { self.hidden_start.clone() } else { None }
+    }
+
+    /// Whether `dir` and all of [`DATA_SETTINGS`] are unknown.
     pub(crate) fn is_wholly_unknown(&self) -> bool {
-        self.unknown_settings().len() == 4
+        self.unknown_settings().len() == DATA_SETTINGS.len() + 1
     }
 }
 
 #[doc(hidden)]
 impl ManifestSet {
-    /// The passwords that a container is given by Secrets and by variables of that name; which of
-    /// them its Redis takes, only the server knows.
+    /// Returns the possible passwords of a container: the values that it gets from Secrets, and the
+    /// variables that are named like a password. Only the running server knows which one it uses.
     #[must_use]
     pub fn passwords_of(&self, id: &ContainerId) -> Vec<Password> {
         let set = Index::of(self);
-        let workload = self.get(&id.workload).and_then(Workload::of);
-        let Some(container) = workload
-            .as_ref()
-            .and_then(|workload| workload.containers().find(|other| other.pointer == id.pointer))
+        let Some(workload) = self.get(&id.workload).and_then(Workload::of) else {
+            return Vec::new();
+        };
+        let Some(container) = workload.containers().find(|other| other.pointer == id.pointer)
         else {
             return Vec::new();
         };
-        let is_secret = |source: &Option<(ObjectKey, String)>| {
-            source.as_ref().is_some_and(|(key, _)| key.kind == "Secret")
-        };
-        let variables = environment::variables(&set, &container).into_iter();
-        let variables = variables.filter(|variable| {
-            is_secret(&variable.source) || mentions(&variable.name, &[Kind::Password])
-        });
-        let variables = variables.map(|variable| Password {
-            value: variable.value,
-            source: variable.source,
-            place: variable.place,
-        });
-        let files = mounted::files(&set, &container).into_iter().filter_map(|file| {
-            let source = file
-                .from
-                .filter(|from| from.kind == "Secret")
-                .map(|from| (from, file.path.rsplit('/').next().unwrap_or_default().to_owned()))?;
-            Some(Password {
-                value: Some(file.content.trim().to_owned()),
-                source: Some(source),
-                place: file.place,
-            })
-        });
-        variables
-            .chain(files)
-            .filter(|password| password.value.as_ref().is_some_and(|value| !value.is_empty()))
-            .collect()
+
+        let mut passwords = Vec::new();
+        for Variable { name, value, source, place } in environment::variables(&set, &container) {
+            if is_secret(source.as_ref()) || mentions(&name, &[Kind::Password]) {
+                passwords.push(Password { value, source, place });
+            }
+        }
+        for file in mounted::files(&set, &container) {
+            let source = source_and_file_name(&file);
+            if is_secret(source.as_ref()) {
+                let value = Some(file.content.trim().to_owned());
+                passwords.push(Password { value, source, place: file.place });
+            }
+        }
+
+        passwords.retain(|password| password.value.as_ref().is_some_and(|value| !value.is_empty()));
+        passwords
     }
 }
 
+fn is_secret(source: Option<&(ObjectKey, String)>) -> bool {
+    source.is_some_and(|(object, _)| object.kind == "Secret")
+}
+
 impl Server {
-    /// The line to edit for a setting: its own, else the config file, else the container.
+    /// Returns the line to edit for a setting: its own, else the config file, else the container.
     pub(crate) fn place_of_setting(&self, name: &str) -> Place {
         self.config.place_of(name).unwrap_or_else(|| self.id.place.clone())
     }
 
-    fn of(set: &Index<'_>, seen: &Seen<'_>, port: u16, config: Config) -> Self {
-        let (container, starts) = (&seen.container, seen.start.commands.clone());
+    fn from_container(set: &Index<'_>, inspected: &Seen<'_>, port: u16, config: Config) -> Self {
+        let container = &inspected.container;
         let tls = Tls::of(container, &config);
         let services = around::services_of_both(set, &container.workload, port, tls.as_ref());
         let wiring = container.workload.object.life().unwrap_or_default().wiring;
-        let (id, replicas) = (ContainerId::of(container), container.workload.replicas());
+
         Self {
-            id,
-            replicas,
+            id: ContainerId::of(container),
+            replicas: container.workload.replicas(),
             port,
             tls,
             services,
             config,
-            starts,
+            starts: inspected.start.commands.clone(),
             address: wiring.address,
             networks: wiring.networks,
         }
     }
 
-    /// It was found on this port, whatever its manifests seem to say.
+    /// Records that the running server was found on this port, whatever its manifests seem to say,
+    /// and looks its Services up again.
     pub fn listens_on(&mut self, port: u16, set: &ManifestSet) {
         let Some(workload) = set.get(&self.id.workload).and_then(Workload::of) else { return };
         self.port = port;
@@ -248,59 +340,55 @@ impl Server {
     }
 }
 
-pub(super) fn sentinel(set: &Index<'_>, seen: &Seen<'_>, disk: &Disk<'_>) -> Sentinel {
-    let config = config(set, seen, disk);
-    let port = config.value("port").and_then(|value| value.parse().ok()).unwrap_or(26379);
-    Sentinel { monitors: monitors(&config), server: Server::of(set, seen, port, config) }
-}
+/// Returns the masters that a Sentinel with this configuration watches.
+fn read_monitors(config: &Config) -> Vec<Monitor> {
+    let lines = config.settings("sentinel");
 
-fn monitors(config: &Config) -> Vec<Monitor> {
-    let lines = || {
-        config
-            .settings("sentinel")
-            .iter()
-            .map(|line| (line, line.values.iter().map(String::as_str).collect::<Vec<_>>()))
-    };
-    let mut found: Vec<Monitor> = Vec::new();
-    for (line, words) in lines() {
-        let ["monitor", name, host, port, quorum, ..] = words.as_slice() else { continue };
-        let monitor = Monitor {
-            name: (*name).to_owned(),
-            host: (*host).to_owned(),
-            port: port.parse().ok(),
-            quorum: quorum.parse().ok(),
-            down_after: 30_000,
-            failover_timeout: 180_000,
-            place: line.place.clone(),
-        };
-        match found.iter_mut().find(|other| other.name == monitor.name) {
-            None => found.push(monitor),
-            // A script has a line for each of its branches: the one that says most is the one to
-            // judge.
-            Some(other) if other.certainty() < monitor.certainty() => *other = monitor,
+    let mut monitors: Vec<Monitor> = Vec::new();
+    for monitor in lines.iter().filter_map(parse_monitor) {
+        match monitors.iter_mut().find(|earlier| earlier.name == monitor.name) {
+            None => monitors.push(monitor),
+            // A script has a line for each of its branches. The best known one is judged.
+            Some(earlier) if earlier.known_parts() < monitor.known_parts() => *earlier = monitor,
             Some(_) => {}
         }
     }
-    for (_, words) in lines() {
-        let [setting @ ("down-after-milliseconds" | "failover-timeout"), name, value, ..] =
-            words.as_slice()
-        else {
-            continue;
-        };
-        let Ok(millis) = value.parse() else { continue };
-        for monitor in found.iter_mut().filter(|monitor| monitor.name == *name) {
-            match *setting {
+
+    for line in lines {
+        let [option, name, value, ..] = line.values.as_slice() else { continue };
+        let Ok(millis) = value.parse::<u64>() else { continue };
+        for monitor in monitors.iter_mut().filter(|monitor| monitor.name == *name) {
+            match option.as_str() {
+                "down-after-milliseconds" => monitor.down_after = millis,
                 "failover-timeout" => monitor.failover_timeout = millis,
-                _ => monitor.down_after = millis,
+                _ => {}
             }
         }
     }
-    found
+    monitors
+}
+
+/// Parses `sentinel monitor NAME HOST PORT QUORUM`. `None` for any other `sentinel` line.
+fn parse_monitor(line: &Setting) -> Option<Monitor> {
+    let [option, name, host, port, quorum, ..] = line.values.as_slice() else { return None };
+    if option != "monitor" {
+        return None;
+    }
+
+    Some(Monitor {
+        name: name.clone(),
+        host: host.clone(),
+        port: port.parse().ok(),
+        quorum: quorum.parse().ok(),
+        down_after: DEFAULT_DOWN_AFTER_MS,
+        failover_timeout: DEFAULT_FAILOVER_TIMEOUT_MS,
+        place: line.place.clone(),
+    })
 }
 
 impl Monitor {
-    /// How many of its parts are known before a script runs.
-    fn certainty(&self) -> usize {
+    /// Counts how many of host, port and quorum are known before a script runs.
+    fn known_parts(&self) -> usize {
         usize::from(!self.host.contains('$'))
             + usize::from(self.port.is_some())
             + usize::from(self.quorum.is_some())

@@ -1,4 +1,5 @@
-//! The variables that Kubernetes sets for the Services of a namespace.
+//! Recognizes the environment variables that Kubernetes sets in every container for the Services of
+//! its namespace, such as `REDIS_SERVICE_HOST`. Kubernetes calls them service links.
 
 use crate::manifest::{
     Container, Index, Object,
@@ -7,6 +8,7 @@ use crate::manifest::{
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 
+/// The service links of a manifest set. They are computed on first use, and cached in the index.
 pub(super) struct ServiceLinks<'s> {
     set: &'s Index<'s>,
 }
@@ -16,57 +18,78 @@ impl<'s> ServiceLinks<'s> {
         Self { set }
     }
 
-    fn read(&self) -> HashMap<String, HashSet<String>> {
-        let mut found: HashMap<_, HashSet<_>> = HashMap::new();
-        for service in self.set.all.of_kind("Service") {
-            if service.str_at("/spec/clusterIP") != Some("None")
-                && service.str_at("/spec/type") != Some("ExternalName")
-            {
-                found.entry(service.namespace().to_owned()).or_default().extend(variables(service));
-            }
-        }
-        found
-    }
-
-    /// Which of the words in these texts are variables that Kubernetes sets for a Service of the
-    /// namespace, such as `REDIS_PORT`.
+    /// Returns the words of these texts that name a service link of the container, such as
+    /// `REDIS_PORT`.
     pub(super) fn service_variables<'t>(
         &self,
         container: &Container<'_>,
         texts: impl Iterator<Item = &'t str>,
     ) -> Vec<&'t str> {
-        let workload = &container.workload;
-        let is_on = || {
-            workload.object.at(&format!("{}/enableServiceLinks", workload.pod_spec()))
-                != Some(&Value::Bool(false))
+        let texts: Vec<&str> =
+            texts.filter(|text| text.contains("_PORT") || text.contains("_SERVICE_HOST")).collect();
+        if texts.is_empty() || !has_service_links(container) {
+            return Vec::new();
+        }
+
+        let cached = self.set.service_variables.get_or_init(|| self.names_by_namespace());
+        let Some(names) = cached.get(container.workload.object.namespace()) else {
+            return Vec::new();
         };
-        let names = || {
-            self.set.service_variables.get_or_init(|| self.read()).get(workload.object.namespace())
-        };
-        let texts = texts
-            .filter(|text| (text.contains("_PORT") || text.contains("_SERVICE_HOST")) && is_on());
-        let words = texts.flat_map(|text| {
-            text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
-        });
-        words.filter(|word| names().is_some_and(|names| names.contains(*word))).collect()
+
+        let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && letter != '_';
+        texts
+            .into_iter()
+            .flat_map(|text| text.split(is_separator))
+            .filter(|word| names.contains(*word))
+            .collect()
+    }
+
+    fn names_by_namespace(&self) -> HashMap<String, HashSet<String>> {
+        let mut names: HashMap<String, HashSet<String>> = HashMap::new();
+        for service in self.set.all.of_kind("Service") {
+            let has_cluster_ip = service.str_at("/spec/clusterIP") != Some("None")
+                && service.str_at("/spec/type") != Some("ExternalName");
+            if has_cluster_ip {
+                let namespace = service.namespace().to_owned();
+                names.entry(namespace).or_default().extend(variable_names(service));
+            }
+        }
+        names
     }
 }
 
-/// The names of a Service's variables: `MY_REDIS_PORT`, `MY_REDIS_PORT_6379_TCP_ADDR`.
-fn variables(service: &Object) -> impl Iterator<Item = String> {
-    let capitals = |name: &str| name.to_uppercase().replace('-', "_");
-    let mut ends: Vec<String> =
+fn has_service_links(container: &Container<'_>) -> bool {
+    let pointer = format!("{}/enableServiceLinks", container.workload.pod_spec());
+    container.workload.object.at(&pointer) != Some(&Value::Bool(false))
+}
+
+/// Returns the names of a Service's variables, such as `MY_REDIS_PORT` and
+/// `MY_REDIS_PORT_6379_TCP_ADDR`.
+fn variable_names(service: &Object) -> Vec<String> {
+    let mut suffixes: Vec<String> =
         ["SERVICE_HOST", "SERVICE_PORT", "PORT"].map(ToOwned::to_owned).into();
+
     for port in list(&service.json, "/spec/ports") {
-        let protocol =
-            Some(text(port, "/protocol")).filter(|protocol| !protocol.is_empty()).unwrap_or("TCP");
-        let of_port = format!("PORT_{}_{protocol}", port["port"].as_u64().unwrap_or_default());
-        ends.extend(["", "_PROTO", "_PORT", "_ADDR"].map(|end| format!("{of_port}{end}")));
-        let name = Some(text(port, "/name")).filter(|name| !name.is_empty());
-        ends.extend(name.map(|name| format!("SERVICE_PORT_{}", capitals(name))));
+        let number = port["port"].as_u64().unwrap_or_default();
+        let protocol = match text(port, "/protocol") {
+            "" => "TCP",
+            protocol => protocol,
+        };
+        let stem = format!("PORT_{number}_{protocol}");
+        suffixes.extend(["", "_PROTO", "_PORT", "_ADDR"].map(|ending| format!("{stem}{ending}")));
+
+        let port_name = text(port, "/name");
+        if !port_name.is_empty() {
+            suffixes.push(format!("SERVICE_PORT_{}", upper_snake_case(port_name)));
+        }
     }
-    let prefix = capitals(service.name());
-    ends.into_iter().map(move |end| format!("{prefix}_{end}"))
+
+    let prefix = upper_snake_case(service.name());
+    suffixes.iter().map(|suffix| format!("{prefix}_{suffix}")).collect()
+}
+
+fn upper_snake_case(name: &str) -> String {
+    name.to_uppercase().replace('-', "_")
 }
 
 #[cfg(test)]

@@ -1,22 +1,22 @@
-//! Where servers speak TLS, and whose certificates their clients must trust.
+//! Reads a server's TLS port, and the CA certificate that its clients must trust.
 
 use super::{Config, Server, ServicePort};
 use crate::manifest::{Container, ObjectKey, Place};
 
-/// TLS as a server speaks it.
+/// The TLS settings of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tls {
-    /// The port on which it does.
+    /// The value of `tls-port`.
     pub port: u16,
-    /// The Secret or ConfigMap with the certificate of the authority that the server itself trusts,
-    /// and the key there; it may be in no file.
+    /// The Secret or ConfigMap, and its key, with the CA certificate that the server itself trusts.
+    /// The object may be in no file.
     pub authority: Option<(ObjectKey, String)>,
     /// Where the port is set.
     pub place: Place,
 }
 
 impl Tls {
-    /// As the configuration has it; `None` where it is off.
+    /// Reads the TLS settings from a server's configuration. `None` if TLS is off.
     pub(super) fn of(container: &Container<'_>, config: &Config) -> Option<Self> {
         let port = config.value("tls-port")?.parse().ok().filter(|port| *port != 0)?;
         let authority =
@@ -26,13 +26,19 @@ impl Tls {
 }
 
 impl Server {
-    /// The port of its pods at which clients find it, and TLS where they must speak it: as the
-    /// Service has it, else what is open.
+    /// Returns the pod port that clients connect to, with the TLS settings if they must use TLS.
+    ///
+    /// The server's Service decides between the plain port and the TLS port. Without a Service,
+    /// clients use the plain port if it is open.
     #[must_use]
     pub fn entrance(&self) -> (u16, Option<&Tls>) {
-        let tls = self.tls.as_ref().filter(|_| {
-            ServicePort::of_clients(&self.services).map_or(self.port == 0, |service| service.tls)
-        });
-        (tls.map_or(self.port, |tls| tls.port), tls)
+        let clients_use_tls = match ServicePort::of_clients(&self.services) {
+            Some(service) => service.tls,
+            None => self.port == 0,
+        };
+        match &self.tls {
+            Some(tls) if clients_use_tls => (tls.port, Some(tls)),
+            _ => (self.port, None),
+        }
     }
 }

@@ -1,22 +1,25 @@
-//! Marks the parts of a text that only the running container knows.
+//! Marks the unresolved parts of a text: those that only the running container knows, such as the
+//! value of `$HOSTNAME`.
+//!
+//! An unresolved part is enclosed in two control characters, so that it stays recognizable while
+//! scripts and config files are read.
 
-/// What stands for the dollar sign of something that only the running container knows; its text
-/// goes on to [`CLOSE`].
+/// Begins an unresolved part. It stands for the dollar sign.
 pub(super) const OPEN: char = '\u{1}';
-/// Where the text of something unknown ends.
+/// Ends an unresolved part.
 pub(super) const CLOSE: char = '\u{2}';
 
-/// The text that stands for something unknown.
-pub(super) fn unknown(what: &str) -> String {
-    format!("{OPEN}{}{CLOSE}", what.replace([OPEN, CLOSE], ""))
+/// Marks an expression, such as the name of a variable, as unresolved.
+pub(super) fn unknown(expression: &str) -> String {
+    format!("{OPEN}{}{CLOSE}", expression.replace([OPEN, CLOSE], ""))
 }
 
-/// Whether a part of a text is known to the running container only.
+/// Whether the text has an unresolved part.
 pub(super) fn is_open(text: &str) -> bool {
     text.contains(OPEN)
 }
 
-/// A text as a person would write it.
+/// Returns the text without marks, with each unresolved part written as `$NAME`.
 pub(super) fn shown(text: &str) -> String {
     text.replace(OPEN, "$").replace(CLOSE, "")
 }

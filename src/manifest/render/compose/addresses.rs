@@ -1,5 +1,8 @@
-//! The fixed addresses of a project, and the names and ports of its host. They exist only inside a
-//! run.
+//! Works out which IP addresses the services of a Compose project rely on.
+//!
+//! A service may have a fixed `ipv4_address`, or reach its peers through the ports that they
+//! publish on the Docker host. A run emulates these addresses, and the names and ports of the host.
+//! They exist only inside the run.
 
 use super::{Project, port::Port, service::replicas};
 use crate::{
@@ -17,34 +20,35 @@ use std::{
     net::{Ipv4Addr, SocketAddrV4},
 };
 
-/// The address of the host for its containers, which Docker calls `host-gateway`.
+/// The address at which containers reach the host. Docker calls it `host-gateway`.
 pub(crate) const HOST_GATEWAY: Ipv4Addr = Ipv4Addr::new(172, 17, 0, 1);
-/// Docker Desktop resolves it. On Linux it needs an entry in `extra_hosts`.
+/// The host's name. Docker Desktop resolves it; on Linux it needs an entry in `extra_hosts`.
 pub(crate) const HOST_NAME: &str = "host.docker.internal";
-/// The run keeps these for its own Services and pods.
-const RESERVED: [&str; 2] = ["10.96.0.0/12", "10.244.0.0/16"];
+/// The subnets that a run keeps for its own Services and pods.
+const RESERVED_SUBNETS: [&str; 2] = ["10.96.0.0/12", "10.244.0.0/16"];
 /// The settings in which a server names itself or a peer.
 const PEER_SETTINGS: [&str; 5] =
     ["replicaof", "sentinel", "replica-announce-ip", "slave-announce-ip", "cluster-announce-ip"];
-/// How far the bus of a Cluster node is above its port by default.
+/// By default, the bus port of a Cluster node is its client port plus this offset.
 const BUS_OFFSET: u16 = 10_000;
 
-/// An address that is taken as the host's, because the servers use it only with ports that the
+/// An address that we assume to be the host's, because the servers use it only with ports that the
 /// project publishes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct AssumedHost {
     pub(crate) address: Ipv4Addr,
-    /// The unset variable for which it stands in.
+    /// The unset variable that the address stands in for, if any.
     pub(crate) variable: Option<String>,
 }
 
 impl AssumedHost {
+    /// Describes the assumption for the report.
     pub(crate) fn assumption(&self) -> Assumption {
         let name = self.variable.clone().unwrap_or_else(|| self.address.to_string());
-        let unknown =
+        let problem =
             if self.variable.is_some() { "is unset" } else { "is the address of no service" };
         let text = format!(
-            "{name} {unknown}, and the project publishes each port that Redis uses with it; here \
+            "{name} {problem}, and the project publishes each port that Redis uses with it; here \
              it leads to those ports"
         );
         Assumption::new(Kind::Interpreted, Effect::Helps, format!("that {name} is the host"), text)
@@ -53,32 +57,53 @@ impl AssumedHost {
 
 /// An address and port at which a server expects itself or a peer.
 struct Contact<'p> {
-    /// The service of that server.
+    /// The service that runs the server.
     service: &'p str,
-    at: SocketAddrV4,
-    /// The server announces it as its own.
+    socket: SocketAddrV4,
+    /// Whether the server announces the address as its own. Otherwise it connects to it.
     is_announced: bool,
 }
 
-/// How one service is reached, and what it knows besides the names of the others.
+/// The addresses at which one service is reached, and the hosts that it knows besides the other
+/// services.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Wiring {
-    /// Its `ipv4_address`.
+    /// The service's `ipv4_address`.
     pub(crate) address: Option<Ipv4Addr>,
-    /// Its `extra_hosts`.
+    /// The service's `extra_hosts`.
     pub(crate) hosts: BTreeMap<String, Ipv4Addr>,
-    /// Its TCP ports by those of the host. It is empty unless a service of the project uses the
+    /// The container's TCP ports, by host port. Empty unless a service of the project uses the
     /// host.
     pub(crate) published: BTreeMap<u16, u16>,
-    /// The names of the host that it uses.
+    /// The names by which the service refers to the host.
     pub(crate) host_names: Vec<String>,
-    /// The same for all services of a project.
+    /// The address that we assume to be the host's. It is the same for all services of a project.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) assumed_host: Option<AssumedHost>,
-    /// One fixed address or name of the host that its settings have.
+    /// One of the fixed addresses or names of the host that appear in the service's settings.
     pub(crate) uses: Option<String>,
-    /// Its networks: the key in the file, and the name if that is the same in every project.
+    /// The service's networks, by their key in the file. The value is the network's name, if that
+    /// is the same in every project.
     pub(crate) networks: BTreeMap<String, Option<String>>,
+}
+
+impl Wiring {
+    /// Records the assumed host address, and whether the service uses it.
+    fn assume_host(&mut self, host: &AssumedHost, is_used: bool) {
+        if is_used && self.uses.is_none() {
+            self.uses = Some(host.address.to_string());
+        }
+        self.assumed_host = Some(host.clone());
+    }
+
+    /// Whether `extra_hosts` has an entry for the host, as a project for Linux needs.
+    fn maps_host_gateway(&self) -> bool {
+        self.hosts.values().any(|address| *address == HOST_GATEWAY)
+    }
+
+    fn uses_docker_host_name(&self) -> bool {
+        self.host_names.iter().any(|name| name == HOST_NAME)
+    }
 }
 
 /// The [`Wiring`] of each service of a project.
@@ -89,7 +114,7 @@ impl Addresses {
         self.0.get(service).cloned().unwrap_or_default()
     }
 
-    /// The unset variable that got the address of the host.
+    /// Returns the unset variable that got the address of the host.
     pub(super) fn host_variable(&self) -> Option<&str> {
         self.assumed_host()?.variable.as_deref()
     }
@@ -98,22 +123,289 @@ impl Addresses {
         self.0.values().next()?.assumed_host.as_ref()
     }
 
-    fn leads_somewhere(&self, address: Ipv4Addr) -> bool {
-        let is_own = address == HOST_GATEWAY || address.is_loopback() || address.is_unspecified();
+    /// Whether an address can be reached during a run.
+    fn is_reachable(&self, address: Ipv4Addr) -> bool {
+        let is_local = address == HOST_GATEWAY || address.is_loopback() || address.is_unspecified();
         let is_assumed = self.assumed_host().is_some_and(|host| host.address == address);
-        is_own || is_assumed || self.0.values().any(|wiring| wiring.address == Some(address))
+        is_local || is_assumed || self.0.values().any(|wiring| wiring.address == Some(address))
     }
 }
 
-fn is_in_subnet(address: Ipv4Addr, subnet: &str) -> bool {
-    let Some((first, prefix)) = subnet.split_once('/') else { return false };
-    let (Ok(first), Ok(prefix @ 0..=32)) = (first.parse::<Ipv4Addr>(), prefix.parse::<u32>())
-    else {
-        return false;
-    };
-    (address.to_bits() ^ first.to_bits()).leading_zeros() >= prefix
+/// Which of the published ports a container can reach through the host.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReachablePorts {
+    All,
+    /// Only those that are not bound to the host's loopback interface.
+    OnlyOpen,
 }
 
+impl Project {
+    /// Works out the [`Wiring`] of every service.
+    pub(super) fn addresses(&self, set: &ManifestSet, roles: &Roles) -> Addresses {
+        let services = map(&self.model, "/services");
+        let pod_addresses: Vec<String> =
+            services.values().filter_map(address_of).map(|address| address.to_string()).collect();
+        let contacts = self.server_contacts(set, roles);
+        let has_peers = roles.servers().count() > 1;
+        let assumed_host = if has_peers { self.assumed_host(&contacts) } else { None };
+
+        let mut wirings = BTreeMap::new();
+        for deployment in set.objects.iter().filter(|object| object.is_of_compose()) {
+            let name = deployment.service_name();
+            let words = possible_hosts(set, deployment);
+            let mut wiring = self.wiring(&self.model["services"][name], &words, &pod_addresses);
+            if let Some(host) = &assumed_host {
+                let is_contact = contacts
+                    .iter()
+                    .any(|contact| contact.service == name && *contact.socket.ip() == host.address);
+                wiring.assume_host(host, is_contact || words.contains(&host.address.to_string()));
+            }
+            wirings.insert(name.to_owned(), wiring);
+        }
+
+        if let Some(reachable) = ports_through_host(&wirings, assumed_host.as_ref()) {
+            for (name, wiring) in &mut wirings {
+                wiring.published = published_ports(&self.model["services"][name], reachable);
+            }
+        }
+        Addresses(wirings)
+    }
+
+    /// Returns the wiring of one service, as yet without published ports and an assumed host.
+    ///
+    /// `words` come from [`possible_hosts`]. `pod_addresses` are the fixed addresses of all
+    /// services.
+    fn wiring(
+        &self,
+        service: &Value,
+        words: &BTreeSet<String>,
+        pod_addresses: &[String],
+    ) -> Wiring {
+        let hosts = extra_hosts(service);
+        let mut host_names: Vec<String> =
+            hosts.keys().filter(|name| hosts[*name] == HOST_GATEWAY).cloned().collect();
+        host_names.push(HOST_GATEWAY.to_string());
+        if !hosts.contains_key(HOST_NAME) {
+            host_names.push(HOST_NAME.to_owned());
+        }
+        host_names.retain(|name| words.contains(name));
+
+        let uses = host_names
+            .iter()
+            .chain(hosts.keys())
+            .chain(pod_addresses)
+            .find(|word| words.contains(*word))
+            .cloned();
+        Wiring {
+            address: address_of(service),
+            hosts,
+            published: BTreeMap::new(),
+            host_names,
+            assumed_host: None,
+            uses,
+            networks: self.network_names(service),
+        }
+    }
+
+    /// Returns every address that a server announces or connects to.
+    fn server_contacts<'s>(&self, set: &'s ManifestSet, roles: &Roles) -> Vec<Contact<'s>> {
+        let mut contacts = Vec::new();
+        for server in roles.servers() {
+            let Some(object) = set.objects.iter().find(|object| object.key() == server.id.workload)
+            else {
+                continue;
+            };
+            let service = object.service_name();
+            let hosts = extra_hosts(&self.model["services"][service]);
+            for socket in announced_sockets(server) {
+                contacts.push(Contact { service, socket, is_announced: true });
+            }
+            for socket in peer_sockets(server, &hosts) {
+                contacts.push(Contact { service, socket, is_announced: false });
+            }
+        }
+        contacts
+    }
+
+    /// Returns the one address that the servers use and no container has, if all signs say that it
+    /// is the host's.
+    fn assumed_host(&self, contacts: &[Contact<'_>]) -> Option<AssumedHost> {
+        // These unset variables got `HOST_GATEWAY` as their stand-in.
+        let variables = self.announced_variables();
+        let mut unknown = Vec::new();
+        for contact in contacts {
+            let is_unknown = match *contact.socket.ip() {
+                address if address == HOST_GATEWAY => !variables.is_empty(),
+                address => !self.is_container_address(address),
+            };
+            if is_unknown {
+                unknown.push(contact);
+            }
+        }
+
+        let address = *unknown.first()?.socket.ip();
+        let has_several_machines =
+            variables.len() > 1 || unknown.iter().any(|contact| *contact.socket.ip() != address);
+        let differs_from_variable = !variables.is_empty() && address != HOST_GATEWAY;
+        if has_several_machines || differs_from_variable {
+            return None;
+        }
+
+        let is_announced = unknown.iter().any(|contact| contact.is_announced);
+        if !may_be_host_address(address, is_announced)
+            || !self.fits_published_ports(address, &unknown)
+        {
+            return None;
+        }
+        Some(AssumedHost { address, variable: variables.first().map(|name| (*name).clone()) })
+    }
+
+    /// Whether the project publishes every port that is used with this address, by the contacts and
+    /// by `redis-cli --cluster` commands.
+    fn fits_published_ports(&self, address: Ipv4Addr, contacts: &[&Contact<'_>]) -> bool {
+        let services = map(&self.model, "/services");
+        let mut services_by_port: BTreeMap<u16, &str> = BTreeMap::new();
+        for (name, service) in services {
+            for port in published_ports(service, ReachablePorts::OnlyOpen).into_keys() {
+                services_by_port.insert(port, name.as_str());
+            }
+        }
+
+        for contact in contacts {
+            let Some(publisher) = services_by_port.get(&contact.socket.port()) else {
+                return false;
+            };
+            // A replica that would follow itself has its master on another machine.
+            if *publisher == contact.service && !contact.is_announced {
+                return false;
+            }
+        }
+
+        services
+            .values()
+            .flat_map(cluster_nodes)
+            .filter(|node| *node.ip() == address)
+            .all(|node| services_by_port.contains_key(&node.port()))
+    }
+
+    /// Whether the Compose files give the address to a container.
+    fn is_container_address(&self, address: Ipv4Addr) -> bool {
+        let is_fixed = map(&self.model, "/services")
+            .values()
+            .any(|service| fixed_addresses(service).contains(&address));
+        let is_local = address.is_loopback() || address.is_unspecified();
+        is_local || is_fixed || self.is_in_container_range(address)
+    }
+
+    /// Whether a network of the project has the address for its containers.
+    fn is_in_container_range(&self, address: Ipv4Addr) -> bool {
+        for network in map(&self.model, "/networks").values() {
+            for range in list(network, "/ipam/config") {
+                // The first address of a subnet is the host's.
+                let is_gateway = text(range, "/gateway") == address.to_string()
+                    || matches!(address.octets(), [_, _, _, 1]);
+                if is_in_subnet(address, text(range, "/subnet")) && !is_gateway {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// Explains why the server of the service `name` would reach a peer in Docker, but not in a
+    /// run. `None` if it uses no such address.
+    pub(super) fn unknown_address(
+        &self,
+        name: &str,
+        server: &Server,
+        roles: &Roles,
+        addresses: &Addresses,
+    ) -> Option<(Place, String)> {
+        let services = map(&self.model, "/services");
+        let wiring = addresses.wiring(name);
+        let masters_in_extra_hosts: Vec<Ipv4Addr> = server
+            .configured_masters()
+            .filter_map(|host| wiring.hosts.get(host))
+            .copied()
+            .collect();
+        let mut peers = addresses_in(server, &PEER_SETTINGS);
+        peers.extend(&masters_in_extra_hosts);
+
+        for address in peers.iter().copied().chain(addresses_in(server, &["bind"])) {
+            if addresses.is_reachable(address) {
+                continue;
+            }
+            let owner =
+                services.iter().find(|(_, service)| fixed_addresses(service).contains(&address));
+            if let Some((other, _)) = owner {
+                let reason = format!(
+                    "{name} uses the fixed address {address}, which {other} cannot get here; to \
+                     test it, use the name {other}"
+                );
+                return Some((self.place(other, "networks", ""), reason));
+            }
+        }
+
+        let publishes_ports = services.values().any(|service| !list(service, "/ports").is_empty());
+        let may_use_host = publishes_ports || !masters_in_extra_hosts.is_empty();
+        if roles.servers().count() < 2 || !may_use_host {
+            return None;
+        }
+        let address = peers.into_iter().find(|address| {
+            !addresses.is_reachable(*address) && !self.is_in_container_range(*address)
+        })?;
+        let reason = format!(
+            "{name} uses the address {address}, which no service has; if it is that of the host, \
+             write {HOST_NAME}"
+        );
+        Some((self.place(name, "", ""), reason))
+    }
+}
+
+/// Returns which ports the services can reach through the host, or `None` if none of them uses the
+/// host.
+fn ports_through_host(
+    wirings: &BTreeMap<String, Wiring>,
+    assumed_host: Option<&AssumedHost>,
+) -> Option<ReachablePorts> {
+    let names_host = wirings.values().any(|wiring| !wiring.host_names.is_empty());
+    if assumed_host.is_none() && !names_host {
+        return None;
+    }
+
+    // Only Docker Desktop lets a container reach the ports on the host's loopback interface.
+    let is_for_linux = wirings.values().any(Wiring::maps_host_gateway);
+    let uses_only_address =
+        assumed_host.is_some() && !wirings.values().any(Wiring::uses_docker_host_name);
+    if is_for_linux || uses_only_address {
+        Some(ReachablePorts::OnlyOpen)
+    } else {
+        Some(ReachablePorts::All)
+    }
+}
+
+/// Whether an address is in a range that the Docker host could be in.
+fn may_be_host_address(address: Ipv4Addr, is_announced: bool) -> bool {
+    let is_on_site = address.is_private() || (is_announced && address.is_documentation());
+    // Docker gives these to the containers of networks without a subnet.
+    let is_assigned_by_docker = matches!(address.octets(), [172, 17..=31, 0, 2..=255]);
+    is_on_site && !is_assigned_by_docker && !is_reserved(address)
+}
+
+fn is_reserved(address: Ipv4Addr) -> bool {
+    RESERVED_SUBNETS.iter().any(|subnet| is_in_subnet(address, subnet))
+}
+
+/// Whether an address is in a subnet such as `10.0.0.0/8`. An invalid subnet has no addresses.
+fn is_in_subnet(address: Ipv4Addr, subnet: &str) -> bool {
+    let Some((network, prefix_length)) = subnet.split_once('/') else { return false };
+    let Ok(network) = network.parse::<Ipv4Addr>() else { return false };
+    let Ok(prefix_length @ 0..=32) = prefix_length.parse::<u32>() else { return false };
+    let common_bits = (address.to_bits() ^ network.to_bits()).leading_zeros();
+    common_bits >= prefix_length
+}
+
+/// Returns a service's `ipv4_address` on each of its networks.
 fn fixed_addresses(service: &Value) -> Vec<Ipv4Addr> {
     map(service, "/networks")
         .values()
@@ -121,19 +413,22 @@ fn fixed_addresses(service: &Value) -> Vec<Ipv4Addr> {
         .collect()
 }
 
-/// The one of them that its pod gets.
+/// Returns the fixed address that a service's pod gets: the first one that the run does not need
+/// itself. A service with several replicas gets none.
 pub(super) fn address_of(service: &Value) -> Option<Ipv4Addr> {
-    let is_free = |address: &Ipv4Addr| {
-        *address != HOST_GATEWAY && !RESERVED.iter().any(|subnet| is_in_subnet(*address, subnet))
-    };
-    fixed_addresses(service).into_iter().find(is_free).filter(|_| replicas(service) <= 1)
+    if replicas(service) > 1 {
+        return None;
+    }
+    fixed_addresses(service)
+        .into_iter()
+        .find(|address| *address != HOST_GATEWAY && !is_reserved(*address))
 }
 
+/// Returns the first IPv4 address of each name in a service's `extra_hosts`.
 fn extra_hosts(service: &Value) -> BTreeMap<String, Ipv4Addr> {
     let mut hosts = BTreeMap::new();
-    for (name, address) in
-        list(service, "/extra_hosts").iter().filter_map(|entry| entry.as_str()?.split_once('='))
-    {
+    for entry in list(service, "/extra_hosts").iter().filter_map(Value::as_str) {
+        let Some((name, address)) = entry.split_once('=') else { continue };
         let address = if address == "host-gateway" { Ok(HOST_GATEWAY) } else { address.parse() };
         if let Ok(address) = address {
             hosts.entry(name.to_lowercase()).or_insert(address);
@@ -142,35 +437,37 @@ fn extra_hosts(service: &Value) -> BTreeMap<String, Ipv4Addr> {
     hosts
 }
 
-/// The words in the commands, variables and files of a service that may be hosts.
-fn words_of(set: &ManifestSet, deployment: &Object) -> BTreeSet<String> {
+/// Returns the words in the commands, variables and files of a service, in lower case. Any of them
+/// may be a host name or an address.
+fn possible_hosts(set: &ManifestSet, deployment: &Object) -> BTreeSet<String> {
     let pod = &deployment.json["spec"]["template"]["spec"];
     let mut texts = Vec::new();
     every_text(&pod["containers"], &mut texts);
     for volume in list(pod, "/volumes") {
-        if let Some(files) =
-            set.of_kind("ConfigMap").find(|files| files.name() == text(volume, "/configMap/name"))
-        {
-            every_text(&files.json["data"], &mut texts);
+        let name = text(volume, "/configMap/name");
+        if let Some(config_map) = set.of_kind("ConfigMap").find(|object| object.name() == name) {
+            every_text(&config_map.json["data"], &mut texts);
         }
     }
 
-    let lines =
-        texts.into_iter().flat_map(str::lines).filter(|line| !line.trim_start().starts_with('#'));
-    let words = lines.flat_map(|line| {
-        line.split(|letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter))
-    });
-    // A dash may be that of a default, as in `${HOST:-name}`.
-    words.map(|word| word.trim_start_matches('-').to_lowercase()).collect()
+    let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && !"._-".contains(letter);
+    texts
+        .into_iter()
+        .flat_map(str::lines)
+        .filter(|line| !line.trim_start().starts_with('#'))
+        .flat_map(|line| line.split(is_separator))
+        // A leading dash may belong to a default, as in `${HOST:-name}`.
+        .map(|word| word.trim_start_matches('-').to_lowercase())
+        .collect()
 }
 
-/// The values of these settings that are addresses.
+/// Returns the IPv4 addresses among the values of these settings.
 fn addresses_in(server: &Server, settings: &[&str]) -> Vec<Ipv4Addr> {
     let lines = settings.iter().flat_map(|setting| server.config.settings(setting));
     lines.flat_map(|line| &line.values).filter_map(|value| value.parse().ok()).collect()
 }
 
-/// The last value of `sentinel NAME VALUE`.
+/// Returns the value of the last line of the form `sentinel NAME VALUE`.
 fn sentinel_option<'s>(server: &'s Server, name: &str) -> Option<&'s str> {
     let line = server
         .config
@@ -180,45 +477,60 @@ fn sentinel_option<'s>(server: &'s Server, name: &str) -> Option<&'s str> {
     line.values.get(1).map(String::as_str)
 }
 
-/// Where a server tells its peers to reach it.
-fn announced_by(server: &Server) -> Vec<SocketAddrV4> {
-    let value = |name: &str| server.config.value(name);
-    // 0 means the default.
-    let port = |written: Option<&str>| written?.parse::<u16>().ok().filter(|port| *port != 0);
-    let bus = port(value("cluster-announce-bus-port")).or(port(value("cluster-port")));
-    let of_replica = value("replica-announce-ip").or(value("slave-announce-ip"));
-    let all = [
-        (of_replica, port(value("replica-announce-port")).or(port(value("slave-announce-port")))),
-        (sentinel_option(server, "announce-ip"), port(sentinel_option(server, "announce-port"))),
-        (value("cluster-announce-ip"), port(value("cluster-announce-port"))),
-        (value("cluster-announce-ip"), bus.or(Some(server.port.saturating_add(BUS_OFFSET)))),
+/// Returns the addresses that a server announces to its peers: as a replica, as a Sentinel, and as
+/// a Cluster node.
+fn announced_sockets(server: &Server) -> Vec<SocketAddrV4> {
+    let config = &server.config;
+    let replica_ip = config.value("replica-announce-ip").or(config.value("slave-announce-ip"));
+    let replica_port = parse_port(config.value("replica-announce-port"))
+        .or(parse_port(config.value("slave-announce-port")));
+
+    let sentinel_ip = sentinel_option(server, "announce-ip");
+    let sentinel_port = parse_port(sentinel_option(server, "announce-port"));
+
+    let cluster_ip = config.value("cluster-announce-ip");
+    let cluster_port = parse_port(config.value("cluster-announce-port"));
+    let bus_port = parse_port(config.value("cluster-announce-bus-port"))
+        .or(parse_port(config.value("cluster-port")))
+        .unwrap_or(server.port.saturating_add(BUS_OFFSET));
+
+    let announced = [
+        (replica_ip, replica_port.unwrap_or(server.port)),
+        (sentinel_ip, sentinel_port.unwrap_or(server.port)),
+        (cluster_ip, cluster_port.unwrap_or(server.port)),
+        (cluster_ip, bus_port),
     ];
-    all.into_iter()
-        .filter_map(|(address, port)| {
-            Some(SocketAddrV4::new(address?.parse().ok()?, port.unwrap_or(server.port)))
-        })
+    announced
+        .into_iter()
+        .filter_map(|(ip, port)| Some(SocketAddrV4::new(ip?.parse().ok()?, port)))
         .collect()
 }
 
-/// The peers that a server names by an address, or by an entry of its `extra_hosts`.
-fn dialed_by(server: &Server, hosts: &BTreeMap<String, Ipv4Addr>) -> Vec<SocketAddrV4> {
-    let mut found = Vec::new();
-    for line in ["replicaof", "sentinel"].iter().flat_map(|setting| server.config.settings(setting))
-    {
-        // One argument may hold the host and the port.
+/// Parses the value of a port setting. `None` also for 0, which means the default.
+fn parse_port(value: Option<&str>) -> Option<u16> {
+    value?.parse::<u16>().ok().filter(|port| *port != 0)
+}
+
+/// Returns the peers that a server names by address, or by an entry of its `extra_hosts`.
+fn peer_sockets(server: &Server, hosts: &BTreeMap<String, Ipv4Addr>) -> Vec<SocketAddrV4> {
+    let lines =
+        ["replicaof", "sentinel"].iter().flat_map(|setting| server.config.settings(setting));
+    let mut peers = Vec::new();
+    for line in lines {
+        // One argument may hold both the host and the port.
         let words: Vec<&str> =
             line.values.iter().flat_map(|value| value.split_whitespace()).collect();
         for (host, port) in words.iter().zip(words.iter().skip(1)) {
             let address = host.parse::<Ipv4Addr>().ok().or_else(|| hosts.get(*host).copied());
             if let (Some(address), Ok(port)) = (address, port.parse::<u16>()) {
-                found.push(SocketAddrV4::new(address, port));
+                peers.push(SocketAddrV4::new(address, port));
             }
         }
     }
-    found
+    peers
 }
 
-/// The nodes in a service's `redis-cli --cluster` command.
+/// Returns the nodes in a service's `redis-cli --cluster` command.
 fn cluster_nodes(service: &Value) -> Vec<SocketAddrV4> {
     let command = format!("{} {}", service["entrypoint"], service["command"]);
     if !command.contains("--cluster") {
@@ -233,222 +545,21 @@ fn cluster_nodes(service: &Value) -> Vec<SocketAddrV4> {
 /// Whether an entry of `ports` names the port of the host. Otherwise Docker chooses one.
 fn has_host_port(entry: &Value) -> bool {
     match entry.as_str() {
-        Some(short) => short.rsplit(':').nth(1).is_some_and(|port| !port.is_empty()),
+        Some(short_form) => short_form.rsplit(':').nth(1).is_some_and(|port| !port.is_empty()),
         None => !entry["published"].is_null() && entry["published"] != "",
     }
 }
 
-/// The TCP ports of a service by those of the host.
-fn published(service: &Value, only_open: bool) -> BTreeMap<u16, u16> {
-    let ports =
-        list(service, "/ports").iter().filter(|entry| has_host_port(entry)).flat_map(Port::all);
-    let reached = ports.filter(|port| port.protocol == "TCP" && (port.is_open || !only_open));
-    reached.filter_map(|port| Some((port.published.parse().ok()?, port.target))).collect()
-}
-
-impl Project {
-    pub(super) fn addresses(&self, set: &ManifestSet, roles: &Roles) -> Addresses {
-        let services = map(&self.model, "/services");
-        let fixed: Vec<String> =
-            services.values().filter_map(address_of).map(|address| address.to_string()).collect();
-        let contacts = self.contacts(set, roles);
-        let host = self.assumed_host(&contacts).filter(|_| roles.servers().count() > 1);
-        let mut all = BTreeMap::new();
-        for deployment in set.objects.iter().filter(|object| object.is_of_compose()) {
-            let name = deployment.service_name();
-            let words = words_of(set, deployment);
-            let mut wiring = self.wiring(&self.model["services"][name], &words, &fixed);
-            if let Some(host) = &host {
-                let is_dialed = contacts
-                    .iter()
-                    .any(|contact| contact.service == name && *contact.at.ip() == host.address);
-                if is_dialed || words.contains(&host.address.to_string()) {
-                    wiring.uses.get_or_insert_with(|| host.address.to_string());
-                }
-                wiring.assumed_host = Some(host.clone());
-            }
-            all.insert(name.to_owned(), wiring);
-        }
-
-        if host.is_some() || all.values().any(|wiring| !wiring.host_names.is_empty()) {
-            // Only Docker Desktop leads a container to the ports on the host's loopback interface.
-            let is_for_linux = all
-                .values()
-                .any(|wiring| wiring.hosts.values().any(|address| *address == HOST_GATEWAY));
-            let has_name =
-                all.values().any(|wiring| wiring.host_names.iter().any(|name| name == HOST_NAME));
-            let only_open = is_for_linux || host.is_some() && !has_name;
-            for (name, wiring) in &mut all {
-                wiring.published = published(&self.model["services"][name], only_open);
-            }
-        }
-        Addresses(all)
-    }
-
-    fn contacts<'s>(&self, set: &'s ManifestSet, roles: &Roles) -> Vec<Contact<'s>> {
-        let mut all = Vec::new();
-        for server in roles.servers() {
-            let Some(object) = set.objects.iter().find(|object| object.key() == server.id.workload)
-            else {
-                continue;
-            };
-            let service = object.service_name();
-            let hosts = extra_hosts(&self.model["services"][service]);
-            all.extend(announced_by(server).into_iter().map(|at| Contact {
-                service,
-                at,
-                is_announced: true,
-            }));
-            all.extend(dialed_by(server, &hosts).into_iter().map(|at| Contact {
-                service,
-                at,
-                is_announced: false,
-            }));
-        }
-        all
-    }
-
-    /// The one address of the servers that no container has, if all signs say that it is the
-    /// host's.
-    fn assumed_host(&self, contacts: &[Contact<'_>]) -> Option<AssumedHost> {
-        let variables = self.announced_variables();
-        let is_unknown = |address: Ipv4Addr| {
-            if address == HOST_GATEWAY { !variables.is_empty() } else { !self.is_inside(address) }
-        };
-        let unknown: Vec<&Contact<'_>> =
-            contacts.iter().filter(|contact| is_unknown(*contact.at.ip())).collect();
-        let address = *unknown.first()?.at.ip();
-        let has_several_machines =
-            variables.len() > 1 || unknown.iter().any(|contact| *contact.at.ip() != address);
-        let lacks_variable = !variables.is_empty() && address != HOST_GATEWAY;
-        if has_several_machines || lacks_variable {
-            return None;
-        }
-
-        let is_announced = unknown.iter().any(|contact| contact.is_announced);
-        let is_of_site = address.is_private() || is_announced && address.is_documentation();
-        // Docker gives these to the containers of networks without a subnet.
-        let is_of_docker = matches!(address.octets(), [172, 17..=31, 0, 2..=255]);
-        let is_reserved = RESERVED.iter().any(|subnet| is_in_subnet(address, subnet));
-        if !is_of_site || is_of_docker || is_reserved {
-            return None;
-        }
-
-        let services = map(&self.model, "/services");
-        let mut owners: BTreeMap<u16, &str> = BTreeMap::new();
-        for (name, service) in services {
-            owners.extend(published(service, true).into_keys().map(|port| (port, name.as_str())));
-        }
-        for contact in unknown {
-            // A replica that would follow itself has its master on another machine.
-            if *owners.get(&contact.at.port())? == contact.service && !contact.is_announced {
-                return None;
-            }
-        }
-        let mut nodes = services.values().flat_map(cluster_nodes);
-        if nodes.any(|node| *node.ip() == address && !owners.contains_key(&node.port())) {
-            return None;
-        }
-        Some(AssumedHost { address, variable: variables.first().map(|name| (*name).clone()) })
-    }
-
-    /// Whether the files give the address to a container.
-    fn is_inside(&self, address: Ipv4Addr) -> bool {
-        let is_fixed = map(&self.model, "/services")
-            .values()
-            .any(|service| fixed_addresses(service).contains(&address));
-        let is_own = address.is_loopback() || address.is_unspecified();
-        is_own || is_fixed || self.is_of_container(address)
-    }
-
-    fn wiring(&self, service: &Value, words: &BTreeSet<String>, fixed: &[String]) -> Wiring {
-        let hosts = extra_hosts(service);
-        let mut host_names: Vec<String> =
-            hosts.keys().filter(|name| hosts[*name] == HOST_GATEWAY).cloned().collect();
-        host_names.push(HOST_GATEWAY.to_string());
-        if !hosts.contains_key(HOST_NAME) {
-            host_names.push(HOST_NAME.to_owned());
-        }
-        host_names.retain(|name| words.contains(name));
-
-        let uses = host_names
-            .iter()
-            .chain(hosts.keys())
-            .chain(fixed)
-            .find(|word| words.contains(*word))
-            .cloned();
-        let networks = self.network_names(service);
-        Wiring {
-            address: address_of(service),
-            hosts,
-            published: BTreeMap::new(),
-            host_names,
-            assumed_host: None,
-            uses,
-            networks,
-        }
-    }
-
-    /// Why a server would reach a peer in Docker, and would not here.
-    pub(super) fn unknown_address(
-        &self,
-        name: &str,
-        server: &Server,
-        roles: &Roles,
-        addresses: &Addresses,
-    ) -> Option<(Place, String)> {
-        let services = map(&self.model, "/services");
-        let wiring = addresses.wiring(name);
-        let mut of_peers = addresses_in(server, &PEER_SETTINGS);
-        let by_name: Vec<Ipv4Addr> = server
-            .configured_masters()
-            .filter_map(|host| wiring.hosts.get(host))
-            .copied()
-            .collect();
-        of_peers.extend(&by_name);
-
-        for address in of_peers
-            .iter()
-            .copied()
-            .chain(addresses_in(server, &["bind"]))
-            .filter(|address| !addresses.leads_somewhere(*address))
-        {
-            if let Some((other, _)) =
-                services.iter().find(|(_, other)| fixed_addresses(other).contains(&address))
-            {
-                let reason = format!(
-                    "{name} uses the fixed address {address}, which {other} cannot get here; to \
-                     test it, use the name {other}"
-                );
-                return Some((self.place(other, "networks", ""), reason));
-            }
-        }
-
-        let publishes_ports = services.values().any(|service| !list(service, "/ports").is_empty());
-        if roles.servers().count() < 2 || !publishes_ports && by_name.is_empty() {
-            return None;
-        }
-        let address = of_peers.into_iter().find(|address| {
-            !addresses.leads_somewhere(*address) && !self.is_of_container(*address)
-        })?;
-        let reason = format!(
-            "{name} uses the address {address}, which no service has; if it is that of the host, \
-             write {HOST_NAME}"
-        );
-        Some((self.place(name, "", ""), reason))
-    }
-
-    /// Whether a network of the project has the address for its containers. The first of a subnet
-    /// is the host's.
-    fn is_of_container(&self, address: Ipv4Addr) -> bool {
-        let mut ranges = map(&self.model, "/networks")
-            .values()
-            .flat_map(|network| list(network, "/ipam/config"));
-        let is_gateway = |range: &Value| {
-            text(range, "/gateway") == address.to_string() || address.octets()[3] == 1
-        };
-        ranges.any(|range| is_in_subnet(address, text(range, "/subnet")) && !is_gateway(range))
-    }
+/// Returns the TCP ports of a service's container, by host port.
+fn published_ports(service: &Value, reachable: ReachablePorts) -> BTreeMap<u16, u16> {
+    list(service, "/ports")
+        .iter()
+        .filter(|entry| has_host_port(entry))
+        .flat_map(Port::all)
+        .filter(|port| port.protocol == "TCP")
+        .filter(|port| port.is_open || reachable == ReachablePorts::All)
+        .filter_map(|port| Some((port.published.parse().ok()?, port.target)))
+        .collect()
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
-//! Records what a service has besides its settings: code that is built, a job library, and env
-//! files or variables that are missing.
+//! Records facts about a Compose service that its Deployment has no field for: its build, job
+//! library, restart policy, dependencies, and missing env files or variables.
+//!
+//! Each fact is an extra key in `Object::places`, so that it comes with a location. The constants
+//! below are those keys.
 
 use super::Project;
 use crate::{
@@ -12,22 +15,23 @@ use crate::{
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::path::Path;
 
-/// The key in `Object::places` of a service's `build`. Below it is the line that names its job
-/// library.
+/// The service's `build`. Below this key is the line that names its job library.
 const BUILD: &str = "/build";
-/// The same for an `env_file` that does not exist.
+/// The service's `env_file`, if one of those files does not exist.
 const MISSING_ENV_FILE: &str = "/env_file";
-/// Below this key are its env files, and below the next the variables that only they give it.
+/// Below this key are the service's env files, by index.
 const OWN_ENV_FILES: &str = "/own-env-files";
+/// Below this key are the variables that only its env files set.
 const FROM_ENV_FILE: &str = "/from-env-file";
-/// The key of the Dockerfile that it is built with.
+/// The Dockerfile that the service is built with.
 const DOCKERFILE: &str = "/dockerfile";
-/// Below this key are the variables whose values lack an unset one.
+/// Below this key are the variables whose values refer to an unset variable.
 const INCOMPLETE: &str = "/incomplete";
-/// Below this key is its restart policy. A Deployment always restarts.
+/// Below this key is the service's restart policy. A Deployment always restarts.
 const RESTART_POLICY: &str = "/restart-policy";
-/// Below this key are the services of its `depends_on`.
+/// Below this key are the services in its `depends_on`.
 const DEPENDENCIES: &str = "/dependencies";
 
 /// When a container that has exited is started again.
@@ -41,144 +45,163 @@ pub(crate) enum Restart {
 }
 
 impl Restart {
+    /// Whether a container is restarted after it exits with this code.
     pub(crate) fn follows(self, exit_code: i32) -> bool {
-        self == Self::Always || self == Self::OnFailure && exit_code != 0
+        match self {
+            Self::Always => true,
+            Self::OnFailure => exit_code != 0,
+            Self::Never => false,
+        }
     }
 
+    /// Reads the policy of a service. `deploy.restart_policy` takes precedence over `restart`.
     pub(super) fn of(service: &Value) -> Self {
-        let of_deploy = service["deploy"]
-            .get("restart_policy")
-            .map(|policy| policy["condition"].as_str().unwrap_or("any"));
-        match of_deploy.unwrap_or_else(|| text(service, "/restart")) {
+        let policy = match service["deploy"].get("restart_policy") {
+            Some(restart_policy) => restart_policy["condition"].as_str().unwrap_or("any"),
+            None => text(service, "/restart"),
+        };
+        match policy {
             "always" | "unless-stopped" | "any" => Self::Always,
-            policy if policy.starts_with("on-failure") => Self::OnFailure,
+            _ if policy.starts_with("on-failure") => Self::OnFailure,
             _ => Self::Never,
         }
     }
 }
 
 impl Project {
+    /// Records the facts about a service in the `places` of its Deployment.
     pub(super) fn describe_application(
         &self,
         name: &str,
         service: &Value,
         deployment: &mut Object,
     ) {
-        deployment.places.insert(
-            format!("{RESTART_POLICY}/{:?}", Restart::of(service)),
-            deployment.place.clone(),
-        );
-        if list(service, "/env_file")
-            .iter()
-            .any(|entry| !self.path(text(entry, "/path")).under(self.trust.root()).exists())
-        {
+        let restart_key = format!("{RESTART_POLICY}/{:?}", Restart::of(service));
+        deployment.places.insert(restart_key, deployment.place.clone());
+
+        self.describe_env_files(name, service, deployment);
+        for variable in self.incomplete.get(name).into_iter().flatten() {
+            let place = self.place(name, "environment", variable);
+            deployment.places.insert(format!("{INCOMPLETE}/{variable}"), place);
+        }
+        for dependency in map(service, "/depends_on").keys() {
+            let place = self.place(name, "depends_on", dependency);
+            deployment.places.insert(format!("{DEPENDENCIES}/{dependency}"), place);
+        }
+
+        self.describe_mounts(name, service, deployment);
+        if !service["build"].is_null() {
+            self.describe_build(name, service, deployment);
+        }
+    }
+
+    fn describe_env_files(&self, name: &str, service: &Value, deployment: &mut Object) {
+        let entries = list(service, "/env_file");
+        let path_of = |entry: &Value| self.path(text(entry, "/path"));
+        if entries.iter().any(|entry| !path_of(entry).under(self.trust.root()).exists()) {
             deployment.places.insert(MISSING_ENV_FILE.into(), self.place(name, "env_file", ""));
         }
-        for (index, entry) in list(service, "/env_file").iter().enumerate() {
-            deployment.places.insert(
-                format!("{OWN_ENV_FILES}/{index}"),
-                Place::of_file(self.path(text(entry, "/path"))),
-            );
+        for (index, entry) in entries.iter().enumerate() {
+            let place = Place::of_file(path_of(entry));
+            deployment.places.insert(format!("{OWN_ENV_FILES}/{index}"), place);
         }
-        let no_entry = self.place(name, "environment", "");
-        for variable in
-            map(service, "/environment").keys().filter(|_| service["env_file"].is_array())
-        {
-            if self.place(name, "environment", variable) == no_entry {
-                deployment.places.insert(format!("{FROM_ENV_FILE}/{variable}"), no_entry.clone());
-            }
-        }
-        for variable in self.incomplete.get(name).into_iter().flatten() {
-            deployment.places.insert(
-                format!("{INCOMPLETE}/{variable}"),
-                self.place(name, "environment", variable),
-            );
-        }
-        for other in map(service, "/depends_on").keys() {
-            deployment
-                .places
-                .insert(format!("{DEPENDENCIES}/{other}"), self.place(name, "depends_on", other));
-        }
-        self.describe_mounts(name, service, deployment);
-        if service["build"].is_null() {
+
+        if !service["env_file"].is_array() {
             return;
         }
-        deployment.places.insert(BUILD.into(), self.place(name, "build", ""));
+        // A variable without a line of its own in `environment` comes from an env file.
+        let fallback = self.place(name, "environment", "");
+        for variable in map(service, "/environment").keys() {
+            if self.place(name, "environment", variable) == fallback {
+                deployment.places.insert(format!("{FROM_ENV_FILE}/{variable}"), fallback.clone());
+            }
+        }
+    }
+
+    fn describe_build(&self, name: &str, service: &Value, deployment: &mut Object) {
         let context = self.path(text(service, "/build/context"));
-        deployment.places.insert(
-            DOCKERFILE.into(),
-            Place::of_file(context.join(text(service, "/build/dockerfile"))),
-        );
+        let dockerfile = text(service, "/build/dockerfile");
+        deployment.places.insert(BUILD.into(), self.place(name, "build", ""));
+        deployment.places.insert(DOCKERFILE.into(), Place::of_file(context.join(dockerfile)));
+
         // In a repository of several applications, each has its files beside its Dockerfile.
-        let beside = text(service, "/build/dockerfile")
-            .rsplit_once('/')
-            .map(|(folder, _)| context.join(folder));
-        if let Some((library, place)) = beside
-            .into_iter()
-            .chain([context])
-            .find_map(|folder| job_libraries::in_folder(&folder, &self.trust))
-        {
+        let folders = match dockerfile.rsplit_once('/') {
+            Some((dockerfile_folder, _)) => vec![context.join(dockerfile_folder), context],
+            None => vec![context],
+        };
+        let job_library =
+            folders.iter().find_map(|folder| job_libraries::in_folder(folder, &self.trust));
+        if let Some((library, place)) = job_library {
             deployment.places.insert(format!("{BUILD}/{}", library.name), place);
         }
     }
 }
 
 impl Object {
-    /// The restart policy of a Compose service or a bare Pod.
+    /// Returns the restart policy of a Compose service or a bare Pod.
     pub(crate) fn restart(&self) -> Restart {
-        let has = |name: &str| {
-            self.str_at("/spec/restartPolicy") == Some(name)
-                || self.places.contains_key(&format!("{RESTART_POLICY}/{name}"))
-        };
-        [Restart::Never, Restart::OnFailure]
-            .into_iter()
-            .find(|policy| has(&format!("{policy:?}")))
-            .unwrap_or_default()
+        for policy in [Restart::Never, Restart::OnFailure] {
+            let name = format!("{policy:?}");
+            let is_pod_policy = self.str_at("/spec/restartPolicy") == Some(name.as_str());
+            if is_pod_policy || self.places.contains_key(&format!("{RESTART_POLICY}/{name}")) {
+                return policy;
+            }
+        }
+        Restart::Always
     }
 
+    /// Whether a file in the service's `env_file` does not exist.
     pub(in crate::manifest) fn lacks_env_file(&self) -> bool {
         self.places.contains_key(MISSING_ENV_FILE)
     }
 
+    /// Whether the value of a variable is incomplete, because it refers to an unset variable.
     pub(in crate::manifest) fn lacks_part_of(&self, variable: &str) -> bool {
         self.places.contains_key(&format!("{INCOMPLETE}/{variable}"))
     }
 
-    /// The files of its `env_file`.
-    pub(in crate::manifest) fn own_env_files(&self) -> impl Iterator<Item = &std::path::Path> {
-        (0..)
-            .map_while(|index: usize| self.places.get(&format!("{OWN_ENV_FILES}/{index}")))
-            .map(|place| place.file.as_path())
+    /// Returns the files in the service's `env_file`.
+    pub(in crate::manifest) fn own_env_files(&self) -> impl Iterator<Item = &Path> {
+        self.env_file_places().map(|place| place.file.as_path())
     }
 
-    /// Its env files, if the variable is from one of them.
+    /// Returns the service's env files if the variable comes from one of them, and otherwise none.
     pub(in crate::manifest) fn env_files_of(&self, variable: &str) -> Vec<String> {
-        let files =
-            (0..).map_while(|index: usize| self.places.get(&format!("{OWN_ENV_FILES}/{index}")));
         let is_from_file = self.is_of_compose()
             && self.places.contains_key(&format!("{FROM_ENV_FILE}/{variable}"));
-        if is_from_file { files.map(ToString::to_string).collect() } else { Vec::new() }
+        if !is_from_file {
+            return Vec::new();
+        }
+        self.env_file_places().map(ToString::to_string).collect()
+    }
+
+    fn env_file_places(&self) -> impl Iterator<Item = &Place> {
+        (0..).map_while(|index: usize| self.places.get(&format!("{OWN_ENV_FILES}/{index}")))
     }
 
     pub(in crate::manifest) fn dockerfile(&self) -> Option<&Place> {
         self.places.get(DOCKERFILE)
     }
 
-    /// Whether `depends_on` of a Compose service names the other one.
+    /// Whether this Compose service lists the other one in its `depends_on`.
     pub(crate) fn depends_on(&self, other: &Self) -> bool {
         other.is_of_compose()
             && self.places.contains_key(&format!("{DEPENDENCIES}/{}", other.service_name()))
     }
 
+    /// Whether this is a Compose service with `build`.
     pub(crate) fn is_built(&self) -> bool {
         self.places.contains_key(BUILD)
     }
 
-    /// The library that a dependency file in its build context names.
+    /// Returns the job library that a dependency file in the build context names, with its line.
     pub(in crate::manifest) fn job_library(&self) -> Option<(&'static JobLibrary, &Place)> {
-        let mut libraries = job_libraries::ALL.iter().filter(|_| self.is_built());
-        libraries.find_map(|library| {
-            Some((library, self.places.get(&format!("{BUILD}/{}", library.name))?))
+        if !self.is_built() {
+            return None;
+        }
+        job_libraries::ALL.iter().find_map(|library| {
+            let place = self.places.get(&format!("{BUILD}/{}", library.name))?;
+            Some((library, place))
         })
     }
 }

@@ -1,4 +1,6 @@
-//! The image of a service that has `build` and no `image`, and the mounts that lie over an
+//! Handles Compose services that have `build`.
+//!
+//! It names the image of a service that has no `image`, and records the mounts that cover an
 //! application's code.
 
 use super::Project;
@@ -12,9 +14,9 @@ use crate::{
 use serde_json::Value;
 use std::path::Path;
 
-/// The project and the service follow. Compose's own name, such as `redis-exporter` in a folder
-/// `redis`, could be taken for a known image.
-const REFERENCE: &str = "compose-build:";
+/// Our reference to a built image is this prefix followed by `PROJECT.SERVICE`. Compose's own name,
+/// such as `redis-exporter` in a folder `redis`, could be mistaken for a known image.
+const REFERENCE_PREFIX: &str = "compose-build:";
 /// The key of `images:` that stands for every built service.
 const ANY_SERVICE: &str = "built.invalid/application";
 
@@ -22,9 +24,9 @@ const ANY_SERVICE: &str = "built.invalid/application";
 const OVER_CODE: &str = "/mounts-over-code/";
 const PARTLY_BOUND: &str = "/partly-bound/";
 /// Folders that a Dockerfile fills with libraries.
-const LIBRARIES: [&str; 4] = ["node_modules", "vendor", ".venv", "venv"];
+const LIBRARY_FOLDERS: [&str; 4] = ["node_modules", "vendor", ".venv", "venv"];
 
-/// What `docker compose build` makes for a service.
+/// The image that `docker compose build` makes for a service.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct BuiltImage {
     project: String,
@@ -36,34 +38,35 @@ impl BuiltImage {
         Self { project: project.to_owned(), service: service.to_owned() }
     }
 
-    /// `None` for any other image.
+    /// Parses the result of [`Self::reference`]. `None` for any other image.
     pub(crate) fn of(reference: &str) -> Option<Self> {
         // The name of a project has no dot.
-        let (project, service) = reference.strip_prefix(REFERENCE)?.split_once('.')?;
+        let (project, service) = reference.strip_prefix(REFERENCE_PREFIX)?.split_once('.')?;
         Some(Self::new(project, service))
     }
 
-    /// What the service's container has as its image.
+    /// Returns the value for the `image` field of the service's container.
     pub(super) fn reference(&self) -> String {
-        format!("{REFERENCE}{}.{}", self.project, self.service)
+        format!("{REFERENCE_PREFIX}{}.{}", self.project, self.service)
     }
 
-    /// Its name in Docker.
+    /// Returns the name of the image in Docker.
     pub(crate) fn name(&self) -> String {
         format!("{}-{}", self.project, self.service).to_lowercase()
     }
 
-    /// The name in Docker of any image.
+    /// Returns the name in Docker of any image, whether it is built or not.
     #[cfg(feature = "kube")]
     pub(crate) fn name_of(reference: &str) -> String {
         Self::of(reference).map_or_else(|| reference.to_owned(), |built| built.name())
     }
 
-    /// The keys by which `images:` in the config file can name it.
+    /// Returns the keys by which `images:` in the config file can name this image.
     pub(crate) fn config_keys(&self) -> [String; 4] {
         [self.service.clone(), self.name(), self.reference(), ANY_SERVICE.to_owned()]
     }
 
+    /// Returns the advice for a user who does not have this image.
     pub(crate) fn remedy(&self) -> String {
         format!(
             "run `docker compose build {0}`, or name a program in redis-conformance.yaml:  \
@@ -79,18 +82,22 @@ impl Project {
         if service["build"].is_null() {
             return false;
         }
-        let start = format!("{}{}", service["command"], service["entrypoint"]);
-        if text(service, "/image").is_empty() {
+
+        let image = text(service, "/image");
+        if image.is_empty() {
+            let command_line = format!("{}{}", service["command"], service["entrypoint"]);
             let names_server = ["-server", "-sentinel"]
                 .iter()
-                .any(|program| products::mentions_redis_with(&start, program));
+                .any(|suffix| products::mentions_redis_with(&command_line, suffix));
             return !names_server && self.looks_like_redis(name, service);
         }
 
-        let has_own_start = ["command", "entrypoint"].iter().any(|field| !service[field].is_null());
-        let is_unknown = ImageRef::parse(text(service, "/image")).family().is_none();
-        !has_own_start
-            && self.redis_build(service).is_some_and(|build| is_unknown || build.sets_command)
+        let overrides_command = !service["command"].is_null() || !service["entrypoint"].is_null();
+        if overrides_command {
+            return false;
+        }
+        let is_unknown_image = ImageRef::parse(image).family().is_none();
+        self.redis_build(service).is_some_and(|build| is_unknown_image || build.sets_command)
     }
 
     /// Whether a service without an image has no `build`, or gets its image from an unset variable.
@@ -98,7 +105,7 @@ impl Project {
         service["build"].is_null() || self.unset_in(name).any(|(_, usage)| usage.field == "image")
     }
 
-    /// Records the mounts of an application that hold less here than in Docker.
+    /// Records the mounts of an application that hold fewer files in a run than in Docker.
     pub(super) fn describe_mounts(&self, name: &str, service: &Value, deployment: &mut Object) {
         let is_server = ImageRef::parse(text(service, "/image")).family().is_some()
             || self.looks_like_redis(name, service);
@@ -106,48 +113,54 @@ impl Project {
             return;
         }
 
-        let context = service.get("build").map(|build| self.path(text(build, "/context")));
+        let build_context = service.get("build").map(|build| self.path(text(build, "/context")));
         for mount in list(service, "/volumes") {
             let target = text(mount, "/target");
             let place = self.place(name, "volumes", target);
+
             let is_over_code = if mount["type"] == "bind" {
                 let source = self.path(text(mount, "/source"));
                 let is_partial = self.has_subfolders(&source);
                 if is_partial {
                     deployment.places.insert(format!("{PARTLY_BOUND}{target}"), place.clone());
                 }
-                is_partial || context.as_ref() == Some(&source)
+                is_partial || build_context.as_ref() == Some(&source)
             } else {
                 let is_anonymous = mount["type"] == "volume" && text(mount, "/source").is_empty();
-                is_anonymous || LIBRARIES.iter().any(|folder| Path::new(target).ends_with(folder))
+                is_anonymous || is_library_folder(target)
             };
-            if is_over_code && context.is_some() {
+            if is_over_code && build_context.is_some() {
                 deployment.places.insert(format!("{OVER_CODE}{target}"), place);
             }
         }
     }
 
+    /// Whether a folder may be read, and has subfolders that are not hidden.
     fn has_subfolders(&self, folder: &Path) -> bool {
+        if !self.trust.admits_path(folder) {
+            return false;
+        }
         let root = self.trust.root();
-        let is_visible = |entry: &Path| {
-            !entry.file_name().unwrap_or_default().to_string_lossy().starts_with('.')
-        };
-        self.trust.admits_path(folder)
-            && root
-                .entries(folder)
-                .into_iter()
-                .flatten()
-                .any(|entry| is_visible(&entry) && entry.under(root).is_dir())
+        let entries = root.entries(folder).unwrap_or_default();
+        entries.iter().any(|entry| !is_hidden(entry) && entry.under(root).is_dir())
     }
 }
 
+fn is_library_folder(path: &str) -> bool {
+    LIBRARY_FOLDERS.iter().any(|folder| Path::new(path).ends_with(folder))
+}
+
+fn is_hidden(path: &Path) -> bool {
+    path.file_name().unwrap_or_default().to_string_lossy().starts_with('.')
+}
+
 impl Object {
-    /// The paths at which a built service mounts its source tree or a volume for libraries.
+    /// Returns the paths at which a built service mounts its source tree or a volume for libraries.
     pub(crate) fn mounts_over_code(&self) -> impl Iterator<Item = &str> {
         self.places.keys().filter_map(|key| key.strip_prefix(OVER_CODE))
     }
 
-    /// The paths at which an application gets a bound folder without its subfolders.
+    /// Returns the paths at which an application gets a bind mount without its subfolders.
     pub(crate) fn partly_bound_folders(&self) -> impl Iterator<Item = &str> {
         self.places.keys().filter_map(|key| key.strip_prefix(PARTLY_BOUND))
     }

@@ -1,54 +1,53 @@
-//! Brings each field of a Compose file into its long form, after its variables are filled in.
+//! Converts each field of a Compose file to its long form, after variables have been filled in.
+//!
+//! Compose accepts many fields in several forms: `build: .` means `build: {context: .}`. After this
+//! step, other code has to handle only one of them.
 
 use crate::manifest::object::{files, json::text};
 use serde_json::{Value, json};
 use std::path::Path;
 
-/// Makes the long form of a value.
-type Expansion = fn(Value) -> Value;
+/// Converts a value to its long form.
+type ToLongForm = fn(Value) -> Value;
 
-/// Applied in this order. `*` is each entry of a map or list.
-const LONG_FORMS: &[(&str, Expansion)] = &[
-    ("include/*", |entry| under("path", entry)),
+/// The fields to convert, in this order. `*` stands for each entry of a map or list.
+const LONG_FORMS: &[(&str, ToLongForm)] = &[
+    ("include/*", |entry| wrap_in_map("path", entry)),
     ("include/*/path", as_list),
     ("include/*/env_file", as_list),
-    ("services/*/extends", |entry| under("service", entry)),
-    ("services/*/build", |entry| under("context", entry)),
+    ("services/*/extends", |entry| wrap_in_map("service", entry)),
+    ("services/*/build", |entry| wrap_in_map("context", entry)),
     ("services/*/environment", as_map),
     ("services/*/environment/*", |value| scalar(&value).into()),
     ("services/*/labels", as_map),
     ("services/*/networks", as_map),
-    ("services/*/depends_on", dependencies),
-    ("services/*/depends_on/*/required", typed),
-    ("services/*/depends_on/*/restart", typed),
-    ("services/*/extra_hosts", hosts),
+    ("services/*/depends_on", expand_dependencies),
+    ("services/*/depends_on/*/required", as_bool_or_number),
+    ("services/*/depends_on/*/restart", as_bool_or_number),
+    ("services/*/extra_hosts", expand_extra_hosts),
     ("services/*/env_file", as_list),
-    ("services/*/env_file/*", |entry| under("path", entry)),
-    ("services/*/env_file/*/required", typed),
+    ("services/*/env_file/*", |entry| wrap_in_map("path", entry)),
+    ("services/*/env_file/*/required", as_bool_or_number),
     ("services/*/tmpfs", as_list),
     ("services/*/dns", as_list),
-    ("services/*/volumes/*", mount),
-    ("services/*/volumes/*/target", |target| {
-        files::normal(Path::new(&scalar(&target))).to_string_lossy().into()
-    }),
-    ("services/*/volumes/*/read_only", typed),
-    ("services/*/configs/*", |entry| file_mount("/", entry)),
-    ("services/*/secrets/*", |entry| file_mount("/run/secrets", entry)),
-    ("services/*/ports/*/target", typed),
-    ("services/*/healthcheck/test", |test| {
-        if test.is_string() { json!(["CMD-SHELL", test]) } else { test }
-    }),
-    ("services/*/healthcheck/disable", typed),
-    ("services/*/healthcheck/retries", typed),
-    ("services/*/deploy/replicas", typed),
-    ("services/*/scale", typed),
-    ("volumes/*", external),
-    ("networks/*", external),
-    ("networks/*/internal", typed),
+    ("services/*/volumes/*", expand_mount),
+    ("services/*/volumes/*/target", |target| normalize_path(&target)),
+    ("services/*/volumes/*/read_only", as_bool_or_number),
+    ("services/*/configs/*", |entry| expand_file_mount("/", entry)),
+    ("services/*/secrets/*", |entry| expand_file_mount("/run/secrets", entry)),
+    ("services/*/ports/*/target", as_bool_or_number),
+    ("services/*/healthcheck/test", expand_health_test),
+    ("services/*/healthcheck/disable", as_bool_or_number),
+    ("services/*/healthcheck/retries", as_bool_or_number),
+    ("services/*/deploy/replicas", as_bool_or_number),
+    ("services/*/scale", as_bool_or_number),
+    ("volumes/*", expand_external),
+    ("networks/*", expand_external),
+    ("networks/*/internal", as_bool_or_number),
 ];
 
 /// The fields with a path on the host, other than the sources of bind mounts.
-const PATHS: [&str; 8] = [
+const PATH_FIELDS: [&str; 8] = [
     "include/*/path/*",
     "include/*/env_file/*",
     "include/*/project_directory",
@@ -59,42 +58,57 @@ const PATHS: [&str; 8] = [
     "secrets/*/file",
 ];
 
-/// Expands the short forms of a document, and puts `way` before its relative paths.
-pub(super) fn expand(document: &mut Value, way: &Path) {
-    for (pattern, long_form) in LONG_FORMS {
-        visit(document, pattern, &mut |value| *value = long_form(value.take()));
+/// Expands the short forms in a document, and puts `folder` before its relative paths.
+pub(super) fn expand(document: &mut Value, folder: &Path) {
+    for (pattern, to_long_form) in LONG_FORMS {
+        visit(document, pattern, &mut |value| *value = to_long_form(value.take()));
     }
-    let mut rebase = |value: &mut Value| {
-        if let Some(path) =
-            value.as_str().filter(|path| !path.is_empty() && !is_rooted(path) && !is_remote(path))
-        {
-            *value = format!("./{}", files::normal(&way.join(path)).display()).into();
-        }
-    };
-    for pattern in PATHS {
-        visit(document, pattern, &mut rebase);
+
+    for pattern in PATH_FIELDS {
+        visit(document, pattern, &mut |path| prepend_folder(path, folder));
     }
     visit(document, "services/*/volumes/*", &mut |mount| {
         if mount["type"] == "bind" {
-            rebase(&mut mount["source"]);
+            prepend_folder(&mut mount["source"], folder);
         }
     });
 }
 
-/// Calls `each` for the values at a pattern that are not null.
-pub(super) fn visit(value: &mut Value, pattern: &str, each: &mut dyn FnMut(&mut Value)) {
+/// Puts `folder` before a value that is a relative path. Other values stay as they are.
+fn prepend_folder(value: &mut Value, folder: &Path) {
+    let Some(path) = value.as_str() else { return };
+    if path.is_empty() || is_rooted(path) || is_remote(path) {
+        return;
+    }
+    let joined = files::normal(&folder.join(path));
+    *value = format!("./{}", joined.display()).into();
+}
+
+/// Calls `action` for each value that matches a pattern such as `services/*/build`, except null.
+pub(super) fn visit(value: &mut Value, pattern: &str, action: &mut dyn FnMut(&mut Value)) {
     let (key, rest) = pattern.split_once('/').unwrap_or((pattern, ""));
     match (key, value) {
         (_, Value::Null) => {}
-        ("", value) => each(value),
-        ("*", Value::Array(items)) => items.iter_mut().for_each(|item| visit(item, rest, each)),
-        ("*", Value::Object(fields)) => {
-            fields.values_mut().for_each(|field| visit(field, rest, each));
+        ("", value) => action(value),
+        ("*", Value::Array(items)) => {
+            for item in items {
+                visit(item, rest, action);
+            }
         }
-        (key, value) => value.get_mut(key).into_iter().for_each(|field| visit(field, rest, each)),
+        ("*", Value::Object(fields)) => {
+            for field in fields.values_mut() {
+                visit(field, rest, action);
+            }
+        }
+        (key, value) => {
+            if let Some(field) = value.get_mut(key) {
+                visit(field, rest, action);
+            }
+        }
     }
 }
 
+/// Returns the entries of the map in a field, or none if the field is not a map.
 pub(super) fn entries_mut<'v>(
     value: &'v mut Value,
     field: &str,
@@ -102,7 +116,7 @@ pub(super) fn entries_mut<'v>(
     value.get_mut(field).and_then(Value::as_object_mut).into_iter().flatten()
 }
 
-/// A string, number or boolean as text. Null is empty.
+/// Returns a string, number or boolean as text. Null gives an empty string.
 pub(super) fn scalar(value: &Value) -> String {
     match value {
         Value::Null => String::new(),
@@ -111,19 +125,27 @@ pub(super) fn scalar(value: &Value) -> String {
     }
 }
 
+/// Whether a path is a URL or the address of a git repository.
 pub(super) fn is_remote(path: &str) -> bool {
     path.contains("://") || path.starts_with("git@")
 }
 
+/// Whether a path begins with a Windows drive, such as `C:`.
 fn has_drive(path: &str) -> bool {
     matches!(path.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic())
 }
 
+/// Whether a path is absolute on Unix or Windows, or begins in the home folder.
 fn is_rooted(path: &str) -> bool {
     path.starts_with(['/', '~']) || path.starts_with(r"\\") || has_drive(path)
 }
 
-fn under(key: &str, value: Value) -> Value {
+fn normalize_path(path: &Value) -> Value {
+    files::normal(Path::new(&scalar(path))).to_string_lossy().into()
+}
+
+/// Returns `{key: value}`, unless the value is a map already.
+fn wrap_in_map(key: &str, value: Value) -> Value {
     if value.is_object() { value } else { json!({ key: value }) }
 }
 
@@ -131,18 +153,22 @@ fn as_list(value: Value) -> Value {
     if value.is_array() { value } else { json!([value]) }
 }
 
+/// Converts a list of `name=value` to a map. An entry without `=` gets the value null.
 pub(super) fn as_map(value: Value) -> Value {
     let Value::Array(entries) = value else { return value };
-    let pair = |entry: String| {
-        entry
-            .split_once('=')
-            .map_or((entry.clone(), Value::Null), |(name, value)| (name.into(), value.into()))
-    };
-    entries.iter().map(scalar).map(pair).collect()
+    entries.iter().map(name_and_value).collect()
 }
 
-/// The boolean or number that a variable gave as text.
-fn typed(value: Value) -> Value {
+fn name_and_value(entry: &Value) -> (String, Value) {
+    let entry = scalar(entry);
+    match entry.split_once('=') {
+        Some((name, value)) => (name.to_owned(), value.into()),
+        None => (entry, Value::Null),
+    }
+}
+
+/// Parses a boolean or number that a variable gave as text. Other values stay as they are.
+fn as_bool_or_number(value: Value) -> Value {
     match scalar(&value).to_lowercase().as_str() {
         "true" | "yes" | "y" | "on" => true.into(),
         "false" | "no" | "n" | "off" => false.into(),
@@ -150,7 +176,8 @@ fn typed(value: Value) -> Value {
     }
 }
 
-fn dependencies(value: Value) -> Value {
+/// Converts a list of service names to the map form of `depends_on`.
+fn expand_dependencies(value: Value) -> Value {
     let Value::Array(names) = value else { return value };
     names
         .iter()
@@ -158,54 +185,71 @@ fn dependencies(value: Value) -> Value {
         .collect()
 }
 
-/// A list of `host=address`.
-fn hosts(value: Value) -> Value {
-    let entry = |text: String| if text.contains('=') { text } else { text.replacen(':', "=", 1) };
-    let entries = |(host, addresses): (String, Value)| match addresses {
-        Value::Array(all) => {
-            all.iter().map(|address| format!("{host}={}", scalar(address))).collect()
-        }
-        one => vec![format!("{host}={}", scalar(&one))],
-    };
+/// Converts `extra_hosts` to a list of `host=address`.
+fn expand_extra_hosts(value: Value) -> Value {
+    let mut entries: Vec<String> = Vec::new();
     match value {
-        Value::Object(all) => all.into_iter().flat_map(entries).collect(),
-        Value::Array(all) => all.iter().map(scalar).map(entry).collect(),
-        other => other,
+        Value::Object(hosts) => {
+            for (host, addresses) in hosts {
+                let addresses = match addresses {
+                    Value::Array(addresses) => addresses,
+                    address => vec![address],
+                };
+                entries
+                    .extend(addresses.iter().map(|address| format!("{host}={}", scalar(address))));
+            }
+        }
+        Value::Array(items) => {
+            for entry in items.iter().map(scalar) {
+                entries.push(if entry.contains('=') { entry } else { entry.replacen(':', "=", 1) });
+            }
+        }
+        other => return other,
     }
+    entries.into()
 }
 
-/// `SOURCE:TARGET:OPTIONS`, or a target alone.
-fn mount(entry: Value) -> Value {
-    let Value::String(short) = entry else { return entry };
-    let (source, rest) = split_path(&short).unwrap_or(("", &short));
+/// A health check that is written as one string runs in a shell.
+fn expand_health_test(test: Value) -> Value {
+    if test.is_string() { json!(["CMD-SHELL", test]) } else { test }
+}
+
+/// Expands an entry of `volumes` that is `SOURCE:TARGET:OPTIONS`, or just a target.
+fn expand_mount(entry: Value) -> Value {
+    let Value::String(short_form) = entry else { return entry };
+    let (source, rest) = split_path(&short_form).unwrap_or(("", &short_form));
     let (target, options) = split_path(rest).unwrap_or((rest, ""));
+
     let kind = if source.starts_with('.') || is_rooted(source) { "bind" } else { "volume" };
-    let read_only = options.rsplit(',').find(|option| ["ro", "rw"].contains(option)) == Some("ro");
+    let last_mode = options.rsplit(',').find(|option| ["ro", "rw"].contains(option));
+    let read_only = last_mode == Some("ro");
     json!({"type": kind, "source": source, "target": target, "read_only": read_only})
 }
 
 /// Splits at the first colon that does not follow a drive letter.
 fn split_path(text: &str) -> Option<(&str, &str)> {
-    let (at, _) = text.match_indices(':').nth(has_drive(text).into())?;
-    Some((&text[..at], &text[at + 1..]))
+    let colons_to_skip = usize::from(has_drive(text));
+    let (colon, _) = text.match_indices(':').nth(colons_to_skip)?;
+    Some((&text[..colon], &text[colon + 1..]))
 }
 
-/// A config or secret with its absolute target.
-fn file_mount(folder: &str, entry: Value) -> Value {
-    let mut entry = under("source", entry);
-    let target =
-        Path::new(folder).join(entry["target"].as_str().unwrap_or(text(&entry, "/source")));
-    entry["target"] = target.to_string_lossy().into();
+/// Expands an entry of `configs` or `secrets`, and makes its target absolute.
+fn expand_file_mount(default_folder: &str, entry: Value) -> Value {
+    let mut entry = wrap_in_map("source", entry);
+    let target = entry["target"].as_str().unwrap_or(text(&entry, "/source"));
+    let absolute_target = Path::new(default_folder).join(target);
+    entry["target"] = absolute_target.to_string_lossy().into();
     entry
 }
 
-/// `external: {name: NAME}` is an older form.
-fn external(mut resource: Value) -> Value {
+/// Makes `external` of a volume or network a boolean. `external: {name: NAME}` is an older form.
+fn expand_external(mut resource: Value) -> Value {
     if let Some(name) = resource["external"].get("name").cloned() {
         resource["name"] = name;
     }
     visit(&mut resource, "external", &mut |external| {
-        *external = if external.is_object() { true.into() } else { typed(external.take()) }
+        *external =
+            if external.is_object() { true.into() } else { as_bool_or_number(external.take()) };
     });
     resource
 }

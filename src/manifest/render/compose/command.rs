@@ -4,6 +4,7 @@ use super::canonical::scalar;
 use serde_json::Value;
 use std::str::Chars;
 
+/// The `command` or `entrypoint` of a service, split into words.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Command {
     pub(super) words: Vec<String>,
@@ -12,7 +13,7 @@ pub(super) struct Command {
 }
 
 impl Command {
-    /// `None` if a quote or a parenthesis has no partner.
+    /// Parses a list of words or a string. `None` if a quote or a parenthesis is unmatched.
     pub(super) fn of(field: &Value) -> Option<Self> {
         match field {
             Value::Array(items) => {
@@ -24,49 +25,60 @@ impl Command {
 }
 
 fn split(text: &str) -> Option<Command> {
-    let (mut command, mut word, mut letters) = (Command::default(), None::<String>, text.chars());
+    let mut command = Command::default();
+    // `None` between words. An empty word, as from `''`, still counts.
+    let mut current_word: Option<String> = None;
+    let mut letters = text.chars();
     while let Some(letter) = letters.next() {
         match letter {
-            ' ' | '\t' | '\r' | '\n' => command.words.extend(word.take()),
+            ' ' | '\t' | '\r' | '\n' => command.words.extend(current_word.take()),
             ';' | '&' | '|' | '<' | '>' => {
                 // The number in `2>` belongs to the operator.
-                word.take_if(|word| letter == '>' && word.parse::<u64>().is_ok());
+                let is_number =
+                    current_word.as_ref().is_some_and(|word| word.parse::<u64>().is_ok());
+                if letter == '>' && is_number {
+                    current_word = None;
+                }
                 command.cut_at = Some(letter);
                 break;
             }
-            _ => extend(word.get_or_insert_default(), letter, &mut letters)?,
+            _ => extend_word(current_word.get_or_insert_default(), letter, &mut letters)?,
         }
     }
-    command.words.extend(word);
+    command.words.extend(current_word);
     Some(command)
 }
 
-/// Adds a letter to a word, or all that the letter encloses.
-fn extend(word: &mut String, letter: char, rest: &mut Chars<'_>) -> Option<()> {
+/// Adds a letter to a word. If the letter opens a quote or a substitution, this reads up to its
+/// end. `None` for a syntax error.
+fn extend_word(word: &mut String, letter: char, rest: &mut Chars<'_>) -> Option<()> {
     match letter {
-        '\\' => word.push(unescaped(rest.next()?)),
-        '\'' | '"' => word.push_str(&until(letter, rest)?),
-        '`' => word.extend(["`", &until('`', rest)?, "`"]),
-        '(' if word.ends_with('$') => word.extend(["(", &until(')', rest)?, ")"]),
+        '\\' => word.push(unescape(rest.next()?)),
+        '\'' | '"' => word.push_str(&read_until(letter, rest)?),
+        '`' => word.extend(["`", &read_until('`', rest)?, "`"]),
+        '(' if word.ends_with('$') => word.extend(["(", &read_until(')', rest)?, ")"]),
         '(' | ')' => return None,
         _ => word.push(letter),
     }
     Some(())
 }
 
-fn until(end: char, rest: &mut Chars<'_>) -> Option<String> {
+/// Reads the text before the closing letter `end`. `None` if that letter is missing.
+fn read_until(end: char, rest: &mut Chars<'_>) -> Option<String> {
     let mut text = String::new();
     loop {
         match rest.next()? {
             letter if letter == end => return Some(text),
-            '\\' if end == '"' => text.push(unescaped(rest.next()?)),
+            // Escapes are resolved in double quotes, and kept as they are in substitutions.
+            '\\' if end == '"' => text.push(unescape(rest.next()?)),
             '\\' if end != '\'' => text.extend(['\\', rest.next()?]),
             letter => text.push(letter),
         }
     }
 }
 
-fn unescaped(letter: char) -> char {
+/// Returns the character that a letter stands for after a backslash.
+fn unescape(letter: char) -> char {
     match letter {
         'n' => '\n',
         't' => '\t',

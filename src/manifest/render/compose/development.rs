@@ -1,4 +1,7 @@
 //! Decides whether a Redis of a Compose project is only for development or tests.
+//!
+//! The signs are the names of files, folders and profiles, and the way the services are set up. The
+//! result is recorded as extra keys in `Object::places`, because a Deployment has no field for it.
 
 use crate::{
     base::root::Root,
@@ -14,13 +17,13 @@ use crate::{
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
-/// Keys in `Object::places`. No field of the Deployment stands for them.
+// The keys in `Object::places`.
 const NAMED: &str = "/development";
 const DEBUGGED: &str = "/debugged";
 const LIKELY: &str = "/likely-development";
 const UNATTENDED: &str = "/unattended";
 
-const DEVELOPMENT: [&str; 12] = [
+const DEVELOPMENT_WORDS: [&str; 12] = [
     "dev",
     "devel",
     "develop",
@@ -34,9 +37,9 @@ const DEVELOPMENT: [&str; 12] = [
     "e2e",
     "ci",
 ];
-const PRODUCTION: [&str; 4] = ["prod", "production", "staging", "live"];
-/// Words that may stand beside one of [`DEVELOPMENT`] in the name of a folder.
-const NEUTRAL: [&str; 14] = [
+const PRODUCTION_WORDS: [&str; 4] = ["prod", "production", "staging", "live"];
+/// Words that may stand beside one of [`DEVELOPMENT_WORDS`] in the name of a folder.
+const NEUTRAL_WORDS: [&str; 14] = [
     "example",
     "docker",
     "compose",
@@ -53,7 +56,7 @@ const NEUTRAL: [&str; 14] = [
     "sqlite",
 ];
 
-/// What shows that a Redis is for development or tests.
+/// The sign that a Redis is for development or tests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Development {
     /// The name of its file, folder or profile.
@@ -69,8 +72,10 @@ pub(crate) enum Development {
 }
 
 impl Development {
-    /// Whether it still holds if the user states the use, or if the user or a client's setting
-    /// names it.
+    /// Whether this sign still counts, given what is known about the use of the Redis.
+    ///
+    /// `is_stated` means that the user states the use. `is_written` means that either the user or a
+    /// client's setting names it.
     pub(crate) fn outweighs(self, is_stated: bool, is_written: bool) -> bool {
         match self {
             Self::Named => true,
@@ -81,15 +86,17 @@ impl Development {
 }
 
 impl Object {
+    /// Returns the strongest sign that this Compose service is for development, if there is one.
     pub(crate) fn development(&self) -> Option<Development> {
-        let marks = [
-            (NAMED, Development::Named),
-            (DEBUGGED, Development::Debugged),
-            (LIKELY, Development::Likely),
-        ];
-        marks
-            .into_iter()
-            .find_map(|(key, development)| self.places.contains_key(key).then_some(development))
+        if self.places.contains_key(NAMED) {
+            Some(Development::Named)
+        } else if self.places.contains_key(DEBUGGED) {
+            Some(Development::Debugged)
+        } else if self.places.contains_key(LIKELY) {
+            Some(Development::Likely)
+        } else {
+            None
+        }
     }
 
     /// Whether its Compose project is meant to keep running: it is named for production, or
@@ -99,57 +106,100 @@ impl Object {
     }
 }
 
-/// Marks the services of the project that these files make.
+/// Records on each Deployment of a Compose project whether it is for development, and whether it
+/// runs unattended.
 pub(super) fn mark(set: &mut ManifestSet, files: &[PathBuf], services: &Value, root: &Root) {
-    let paths: Vec<PathBuf> = files.iter().map(|file| within_repository(file, root)).collect();
-    let is_for_production = paths.iter().any(|path| has_word(&path.to_string_lossy(), &PRODUCTION));
-    let is_named = paths.iter().any(|path| is_named_for_development(path));
-    let (all, has) = (map(services, ""), |service: &Value, fields: &[&str]| {
-        fields.iter().any(|field| !service[field].is_null())
-    });
-    let restarts = all
-        .values()
-        .any(|service| matches!(text(service, "/restart"), "always" | "unless-stopped"));
-    let is_started_by_hand =
-        !is_for_production && !all.values().any(|one| has(one, &["restart", "deploy"]));
-    let (builds, is_debugged) =
-        (all.values().any(|one| has(one, &["build"])), all.values().any(has_option_for_developers));
+    let project = ProjectSigns::new(files, services, root);
     for object in set.objects.iter_mut().filter(|object| object.kind() == "Deployment") {
         let service = &services[object.service_name()];
-        let profiles = list(service, "/profiles");
-        let has_profile = !profiles.is_empty()
-            && profiles.iter().all(|profile| is_only_development(text(profile, "")));
-        let is_bare = list(service, "/volumes").is_empty()
-            && !has(service, &["command", "entrypoint", "build"]);
-        let marks = [
-            (NAMED, !is_for_production && (is_named || has_profile)),
-            (DEBUGGED, is_started_by_hand && is_debugged && list(service, "/volumes").is_empty()),
-            (
-                LIKELY,
-                is_started_by_hand && builds && is_bare && !list(service, "/ports").is_empty(),
-            ),
-            (UNATTENDED, is_for_production || restarts),
-        ];
-        let place = object.place.clone();
-        object.places.extend(
-            marks
-                .into_iter()
-                .filter(|(_, holds)| *holds)
-                .map(|(key, _)| (key.to_owned(), place.clone())),
-        );
+        for key in project.keys_for(service) {
+            object.places.insert(key.to_owned(), object.place.clone());
+        }
     }
+}
+
+/// The signs of development or production that apply to a whole project.
+struct ProjectSigns {
+    is_named_for_production: bool,
+    is_named_for_development: bool,
+    /// Some service restarts after a reboot.
+    survives_reboot: bool,
+    /// It is not named for production, and no service has `restart` or `deploy`.
+    is_started_by_hand: bool,
+    /// Some service has `build`.
+    builds_image: bool,
+    /// Some service has an option for developers.
+    is_debugged: bool,
+}
+
+impl ProjectSigns {
+    fn new(files: &[PathBuf], services: &Value, root: &Root) -> Self {
+        let paths: Vec<PathBuf> = files.iter().map(|file| within_repository(file, root)).collect();
+        let is_named_for_production =
+            paths.iter().any(|path| has_word(&path.to_string_lossy(), &PRODUCTION_WORDS));
+
+        let services = map(services, "");
+        let is_managed =
+            services.values().any(|service| has_any_field(service, &["restart", "deploy"]));
+        Self {
+            is_named_for_production,
+            is_named_for_development: paths.iter().any(|path| is_named_for_development(path)),
+            survives_reboot: services
+                .values()
+                .any(|service| matches!(text(service, "/restart"), "always" | "unless-stopped")),
+            is_started_by_hand: !is_named_for_production && !is_managed,
+            builds_image: services.values().any(|service| has_any_field(service, &["build"])),
+            is_debugged: services.values().any(has_option_for_developers),
+        }
+    }
+
+    /// Returns the keys to record for one service.
+    fn keys_for(&self, service: &Value) -> Vec<&'static str> {
+        let is_named = self.is_named_for_development || has_only_development_profiles(service);
+        let has_volumes = !list(service, "/volumes").is_empty();
+        let is_customized = has_any_field(service, &["command", "entrypoint", "build"]);
+        let is_published = !list(service, "/ports").is_empty();
+        let is_disposable = self.is_started_by_hand && !has_volumes;
+
+        let mut keys = Vec::new();
+        if is_named && !self.is_named_for_production {
+            keys.push(NAMED);
+        }
+        if is_disposable && self.is_debugged {
+            keys.push(DEBUGGED);
+        }
+        let is_published_stock_image = is_published && !is_customized;
+        if is_disposable && self.builds_image && is_published_stock_image {
+            keys.push(LIKELY);
+        }
+        if self.is_named_for_production || self.survives_reboot {
+            keys.push(UNATTENDED);
+        }
+        keys
+    }
+}
+
+fn has_any_field(service: &Value, fields: &[&str]) -> bool {
+    fields.iter().any(|field| !service[field].is_null())
+}
+
+fn has_only_development_profiles(service: &Value) -> bool {
+    let profiles = list(service, "/profiles");
+    !profiles.is_empty() && profiles.iter().all(|profile| is_only_development(text(profile, "")))
 }
 
 /// Whether the folder or values file of an overlay is named for development.
 pub(crate) fn is_for_development(path: &Path, root: &Root) -> bool {
     let path = within_repository(path, root);
-    // The name of a folder is judged more strictly than that of a file.
+    // The name of a folder is judged more strictly than that of a file, so a folder gets a dummy
+    // file name.
     let file = if path.extension().is_some() { path } else { path.join("_") };
-    !has_word(&file.to_string_lossy(), &PRODUCTION) && is_named_for_development(&file)
+    !has_word(&file.to_string_lossy(), &PRODUCTION_WORDS) && is_named_for_development(&file)
 }
 
-/// Whether its command reloads changed code, or lets every client send `DEBUG` to Redis.
+/// Whether a service's command reloads changed code, or lets every client send `DEBUG` to Redis.
 fn has_option_for_developers(service: &Value) -> bool {
+    // The command is either a list or one string.
     let command = &service["command"];
     let words: Vec<&str> = list(command, "")
         .iter()
@@ -161,34 +211,40 @@ fn has_option_for_developers(service: &Value) -> bool {
         || words.windows(2).any(|pair| pair == ["--enable-debug-command", "yes"])
 }
 
-/// The path below the root of its repository, or else below the current folder. Folders above those
-/// say nothing: `~/dev/shop`.
+/// Returns the path of a file below the root of its repository, or else below the current folder.
+/// The folders above those, as in `~/dev/shop`, say nothing about the project.
 fn within_repository(file: &Path, root: &Root) -> PathBuf {
-    let here = root.folder().unwrap_or_default();
-    let path = files::normal(&here.join(file));
-    let top = path.ancestors().skip(1).find(|folder| folder.join(".git").exists()).unwrap_or(&here);
-    path.strip_prefix(top)
-        .map_or_else(|_| file.file_name().unwrap_or_default().into(), Path::to_path_buf)
+    let current_folder = root.folder().unwrap_or_default();
+    let path = files::normal(&current_folder.join(file));
+    let repository = path.ancestors().skip(1).find(|folder| folder.join(".git").exists());
+    match path.strip_prefix(repository.unwrap_or(&current_folder)) {
+        Ok(relative_path) => relative_path.to_path_buf(),
+        Err(_) => file.file_name().unwrap_or_default().into(),
+    }
 }
 
-fn has_word(name: &str, list: &[&str]) -> bool {
-    words(name).iter().any(|word| list.contains(&word.as_str()))
+fn has_word(name: &str, wanted: &[&str]) -> bool {
+    words(name).iter().any(|word| wanted.contains(&word.as_str()))
 }
 
-/// `integration-tests` is such a name, and `speed-test` is that of an application.
+/// Whether a name has a development word, and otherwise only neutral words. `integration-tests` is
+/// such a name, but `speed-test` is the name of an application.
 fn is_only_development(name: &str) -> bool {
-    has_word(name, &DEVELOPMENT)
-        && words(name)
-            .iter()
-            .all(|word| DEVELOPMENT.contains(&word.as_str()) || NEUTRAL.contains(&word.as_str()))
+    let is_allowed =
+        |word: &str| DEVELOPMENT_WORDS.contains(&word) || NEUTRAL_WORDS.contains(&word);
+    has_word(name, &DEVELOPMENT_WORDS) && words(name).iter().all(|word| is_allowed(word.as_str()))
 }
 
+/// Whether a file, or a folder above it, is named for development.
 fn is_named_for_development(path: &Path) -> bool {
     let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-    let mut folders = path.parent().into_iter().flatten().map(|folder| folder.to_string_lossy());
-    has_word(&stem, &DEVELOPMENT)
-        || words(&stem).last().is_some_and(|word| word == "local")
-        || folders.any(|folder| is_only_development(&folder))
+    let ends_with_local = words(&stem).last().is_some_and(|word| word == "local");
+    if has_word(&stem, &DEVELOPMENT_WORDS) || ends_with_local {
+        return true;
+    }
+
+    let Some(folders) = path.parent() else { return false };
+    folders.iter().any(|folder| is_only_development(&folder.to_string_lossy()))
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
-//! Resolves a host name for one service, as Docker does.
+//! Resolves a host name from the point of view of one Compose service, as Docker does.
+//!
+//! Each Compose service becomes a Kubernetes Service with an annotation that describes its
+//! networks. The answers here come from those annotations; no query is sent.
 
 use crate::manifest::{ManifestSet, Object, Source};
 use serde::{Deserialize, Serialize};
@@ -7,12 +10,12 @@ use std::{
     net::IpAddr,
 };
 
-/// The annotation of a service's own Service, with its [`Endpoint`].
+/// The annotation that holds the [`Endpoint`] of a Compose service, on its own Service.
 pub(super) const ENDPOINT: &str = "redis-conformance.io/compose-endpoint";
 /// The `network_mode` of the host's network.
 pub(super) const HOST_MODE: &str = "host";
 
-/// How a service is connected. Host names are in lower case.
+/// The network settings of a Compose service. Host names are in lower case.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Endpoint {
     pub(super) service: String,
@@ -20,79 +23,121 @@ pub(super) struct Endpoint {
     pub(super) mode: String,
     /// Its host names on each of its networks.
     pub(super) networks: BTreeMap<String, Vec<String>>,
-    /// Its `ipv4_address`, if it gets that here.
+    /// Its `ipv4_address`, if it gets that address in a run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) address: Option<String>,
-    /// Services by the names that its `links` give them.
+    /// Other services, by the names that its `links` give them.
     pub(super) links: BTreeMap<String, String>,
-    /// Addresses by name.
+    /// The addresses in its `extra_hosts`, by name.
     pub(super) extra_hosts: BTreeMap<String, String>,
-    /// The ports of the container by those of the host.
+    /// The ports of the container, by host port.
     pub(super) published: BTreeMap<u16, u16>,
-    /// What may give it further names, such as `the network proxy`.
+    /// Something outside the project that may resolve further names, such as `the network proxy`.
     pub(super) outside: Option<String>,
-    /// One of its networks is not declared, as if an unset variable names it.
+    /// Whether one of its networks is not declared, as when an unset variable names it.
     pub(super) has_unknown_network: bool,
     pub(super) depends_on: Vec<String>,
-    /// The files decide the project's name, which is a part of container names.
+    /// Whether the files decide the project's name, which is a part of container names.
     pub(super) is_named: bool,
 }
 
 impl Endpoint {
-    /// What owns its network interfaces: the host, another service, or itself.
+    /// Identifies its network stack by the owner: the host, another container, or itself.
     fn stack(&self) -> String {
-        if self.mode == HOST_MODE || self.mode.contains(':') {
+        if self.mode == HOST_MODE || self.joins_other_container() {
             self.mode.clone()
         } else {
             format!("service:{}", self.service)
         }
     }
 
-    fn location(&self) -> String {
-        match self.mode.as_str() {
-            "" => format!(
-                "is on the network {}",
-                self.networks.keys().map(String::as_str).collect::<Vec<_>>().join(", ")
-            ),
-            mode => format!("has `network_mode: {mode}`"),
-        }
+    /// Whether its `network_mode` is `service:NAME` or `container:NAME`.
+    fn joins_other_container(&self) -> bool {
+        self.mode.contains(':')
     }
 
-    /// How it is known that a name does not resolve for it.
-    fn absence(&self) -> Source {
-        self.outside.as_ref().map_or(Source::Written, |outside| {
-            Source::inferred(format!("{outside} does not have this name"))
-        })
+    fn is_on_network(&self, network: &str) -> bool {
+        self.networks.contains_key(network)
+    }
+
+    /// Whether this client reaches `other` by the name `host`, on a network that they share.
+    fn reaches_by_name(&self, other: &Self, host: &str) -> bool {
+        let is_linked = self.links.get(host) == Some(&other.service);
+        for (network, names) in &other.networks {
+            let has_name = is_linked || names.iter().any(|name| name == host);
+            if has_name && self.is_on_network(network) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Describes its networks for a message, as the words that follow its name.
+    fn describe_networks(&self) -> String {
+        if !self.mode.is_empty() {
+            return format!("has `network_mode: {}`", self.mode);
+        }
+        let networks: Vec<&str> = self.networks.keys().map(String::as_str).collect();
+        format!("is on the network {}", networks.join(", "))
+    }
+
+    /// Returns how we know that a name does not resolve for this client: from the files alone, or
+    /// by inferring that nothing outside the project has the name.
+    fn source_of_absence(&self) -> Source {
+        match &self.outside {
+            Some(outside) => Source::inferred(format!("{outside} does not have this name")),
+            None => Source::Written,
+        }
     }
 }
 
+/// The result of resolving a host name for a client. Containers are represented by their Services.
 pub(in crate::manifest) enum Lookup<'s> {
-    /// The Services of the containers at that address, and their port if a published one leads to
-    /// it.
+    /// The host leads to these containers. If it does so through a published port, the second field
+    /// is the port in the container.
     Containers(Vec<&'s Object>, Option<u16>),
-    /// These have the name, but not for this client.
+    /// These containers have the name, but not on a network of the client. The other fields are the
+    /// explanation, and how we know.
     Apart(Vec<&'s Object>, String, Source),
-    /// Those that share the client's loopback interface.
+    /// The host is the client's loopback interface.
     Loopback {
+        /// The containers that share the interface.
         containers: Vec<&'s Object>,
+        /// Whether it is the interface of the Docker host.
         is_of_host: bool,
     },
+    /// No container has the name. The field says how we know.
     Missing(Source),
+    /// The host is outside the project.
     External,
+    /// The files do not decide the result, for this reason.
     Unknown(&'static str),
 }
 
-/// The services of a Compose project; empty for other sets.
+/// A Compose service's network settings, with the Kubernetes Service that carries them.
+struct ConnectedService<'s> {
+    endpoint: Endpoint,
+    object: &'s Object,
+}
+
+/// The target of a port that is published on the host.
+struct PortTarget {
+    /// The network stack of the container; see [`Endpoint::stack`].
+    stack: String,
+    port: u16,
+}
+
+/// Resolves names among the services of a Compose project. It is empty for other manifest sets.
 #[derive(Default)]
 pub(in crate::manifest) struct Dns<'s> {
-    /// By service, with its Service.
-    endpoints: BTreeMap<String, (Endpoint, &'s Object)>,
-    /// Services by host name.
-    names: HashMap<String, Vec<String>>,
-    /// By [`Endpoint::stack`].
-    stacks: HashMap<String, Vec<&'s Object>>,
-    /// By port of the host: a stack and its port.
-    published: HashMap<u16, (String, u16)>,
+    /// The services, by their name in the Compose file.
+    services: BTreeMap<String, ConnectedService<'s>>,
+    /// The names of the services that have each host name.
+    services_by_host: HashMap<String, Vec<String>>,
+    /// The Services of the containers that share each network stack.
+    containers_by_stack: HashMap<String, Vec<&'s Object>>,
+    /// The published ports, by host port.
+    published: HashMap<u16, PortTarget>,
 }
 
 pub(crate) fn is_loopback(host: &str) -> bool {
@@ -101,140 +146,162 @@ pub(crate) fn is_loopback(host: &str) -> bool {
 
 impl<'s> Dns<'s> {
     pub(in crate::manifest) fn of(set: &'s ManifestSet) -> Self {
-        let read = |object: &'s Object| {
-            Some((serde_json::from_str::<Endpoint>(object.annotation(ENDPOINT)?).ok()?, object))
-        };
-        let endpoints = set
-            .of_kind("Service")
-            .filter_map(read)
-            .map(|found| (found.0.service.clone(), found))
-            .collect();
-        let mut dns = Self { endpoints, ..Self::default() };
-        for (service, (endpoint, object)) in &dns.endpoints {
-            for name in endpoint.networks.values().flatten().chain([service]) {
-                dns.names.entry(name.to_lowercase()).or_default().push(service.clone());
+        let mut dns = Self::default();
+        for object in set.of_kind("Service") {
+            let Some(annotation) = object.annotation(ENDPOINT) else { continue };
+            let Ok(endpoint) = serde_json::from_str::<Endpoint>(annotation) else { continue };
+            dns.services.insert(endpoint.service.clone(), ConnectedService { endpoint, object });
+        }
+
+        for (service, ConnectedService { endpoint, object }) in &dns.services {
+            for host in endpoint.networks.values().flatten().chain([service]) {
+                dns.services_by_host.entry(host.to_lowercase()).or_default().push(service.clone());
             }
-            dns.stacks.entry(endpoint.stack()).or_default().push(object);
-            dns.published.extend(
-                endpoint
-                    .published
-                    .iter()
-                    .map(|(outer, inner)| (*outer, (endpoint.stack(), *inner))),
-            );
+            dns.containers_by_stack.entry(endpoint.stack()).or_default().push(*object);
+            for (&host_port, &port) in &endpoint.published {
+                dns.published.insert(host_port, PortTarget { stack: endpoint.stack(), port });
+            }
         }
         dns
     }
 
     fn endpoint(&self, service: &str) -> Option<&Endpoint> {
-        self.endpoints.get(service).map(|(endpoint, _)| endpoint)
+        self.services.get(service).map(|service| &service.endpoint)
     }
 
     fn containers(&self, stack: &str) -> Vec<&'s Object> {
-        self.stacks.get(stack).cloned().unwrap_or_default()
+        self.containers_by_stack.get(stack).cloned().unwrap_or_default()
     }
 
-    /// The Services of the services that a client depends on.
+    /// Returns the Services of the Compose services in a client's `depends_on`.
     pub(in crate::manifest) fn dependencies(&self, client: &Object) -> Vec<&'s Object> {
-        let names = self
-            .endpoint(client.service_name())
-            .into_iter()
-            .flat_map(|endpoint| &endpoint.depends_on);
-        names.filter_map(|name| Some(self.endpoints.get(name)?.1)).collect()
+        let Some(endpoint) = self.endpoint(client.service_name()) else { return Vec::new() };
+        let dependencies = endpoint.depends_on.iter().filter_map(|name| self.services.get(name));
+        dependencies.map(|service| service.object).collect()
     }
 
-    /// `None` if the client is no Compose service.
+    /// Finds out what a client reaches at a host and port. `None` if the client is not a Compose
+    /// service.
     pub(in crate::manifest) fn resolve(
         &self,
         host: &str,
         port: u16,
         client: &Object,
     ) -> Option<Lookup<'s>> {
+        // A client that joins another service has the networks and the hosts file of that service.
         let own = self.endpoint(client.service_name())?;
-        // It has the networks and the hosts file of the container that it joins.
-        let client =
-            own.mode.strip_prefix("service:").and_then(|owner| self.endpoint(owner)).unwrap_or(own);
-        let address = client.extra_hosts.get(host).map(String::as_str);
-        let at_address = self.by_address(address.unwrap_or(host), client);
-        Some(match address {
-            _ if client.mode.contains(':') => {
-                Lookup::Unknown("it has the network of another container")
-            }
-            _ if is_loopback(address.unwrap_or(host)) => self.on_loopback(client, port),
-            _ if !at_address.is_empty() => Lookup::Containers(at_address, None),
-            Some(_) => Lookup::External,
-            None => self.by_name(host, client),
-        })
+        let joined = own.mode.strip_prefix("service:").and_then(|owner| self.endpoint(owner));
+        let client = joined.unwrap_or(own);
+        if client.joins_other_container() {
+            return Some(Lookup::Unknown("it has the network of another container"));
+        }
+
+        let extra_host = client.extra_hosts.get(host).map(String::as_str);
+        let address = extra_host.unwrap_or(host);
+        if is_loopback(address) {
+            return Some(self.resolve_loopback(client, port));
+        }
+
+        let containers = self.containers_at_address(address, client);
+        if !containers.is_empty() {
+            Some(Lookup::Containers(containers, None))
+        } else if extra_host.is_some() {
+            Some(Lookup::External)
+        } else {
+            Some(self.resolve_name(host, client))
+        }
     }
 
-    /// The containers with this fixed address on a network of the client.
-    fn by_address(&self, address: &str, client: &Endpoint) -> Vec<&'s Object> {
-        let mut endpoints = self.endpoints.values().map(|(endpoint, _)| endpoint);
-        let owner = endpoints.find(|other| other.address.as_deref() == Some(address));
-        let visible = owner.filter(|owner| {
-            owner.networks.keys().any(|network| client.networks.contains_key(network))
-        });
-        visible.map(|owner| self.containers(&owner.stack())).unwrap_or_default()
+    /// Returns the containers that have this fixed address on a network of the client.
+    fn containers_at_address(&self, address: &str, client: &Endpoint) -> Vec<&'s Object> {
+        let mut endpoints = self.services.values().map(|service| &service.endpoint);
+        let Some(owner) = endpoints.find(|other| other.address.as_deref() == Some(address)) else {
+            return Vec::new();
+        };
+        let shares_network = owner.networks.keys().any(|network| client.is_on_network(network));
+        if shares_network { self.containers(&owner.stack()) } else { Vec::new() }
     }
 
-    fn on_loopback(&self, client: &Endpoint, port: u16) -> Lookup<'s> {
+    fn resolve_loopback(&self, client: &Endpoint, port: u16) -> Lookup<'s> {
         let is_of_host = client.mode == HOST_MODE;
-        match self.published.get(&port).filter(|_| is_of_host) {
-            Some((stack, port)) => Lookup::Containers(self.containers(stack), Some(*port)),
-            None => Lookup::Loopback { containers: self.containers(&client.stack()), is_of_host },
+        if is_of_host && let Some(target) = self.published.get(&port) {
+            return Lookup::Containers(self.containers(&target.stack), Some(target.port));
+        }
+        Lookup::Loopback { containers: self.containers(&client.stack()), is_of_host }
+    }
+
+    fn resolve_name(&self, host: &str, client: &Endpoint) -> Lookup<'s> {
+        let candidates = self.endpoints_named(host, client);
+        let Some(first_candidate) = candidates.first() else {
+            return self.explain_unknown_name(host, client);
+        };
+
+        let reachable: Vec<&'s Object> = candidates
+            .iter()
+            .filter(|candidate| client.reaches_by_name(candidate, host))
+            .flat_map(|candidate| self.containers(&candidate.stack()))
+            .collect();
+        if reachable.is_empty() {
+            self.explain_unreachable(first_candidate, client)
+        } else {
+            Lookup::Containers(reachable, None)
         }
     }
 
-    fn by_name(&self, host: &str, client: &Endpoint) -> Lookup<'s> {
-        let link = client.links.get(host);
-        let named = || {
-            link.into_iter()
-                .chain(self.names.get(host).into_iter().flatten())
-                .filter_map(|service| self.endpoint(service))
-        };
-        let is_visible = |other: &&Endpoint| {
-            let mut common =
-                other.networks.iter().filter(|(network, _)| client.networks.contains_key(*network));
-            common.any(|(_, names)| {
-                link == Some(&other.service) || names.iter().any(|name| name == host)
-            })
-        };
-        let visible: Vec<&Object> =
-            named().filter(is_visible).flat_map(|other| self.containers(&other.stack())).collect();
-        match named().next() {
-            Some(_) if !visible.is_empty() => Lookup::Containers(visible, None),
-            Some(other) if [client, other].iter().any(|one| one.networks.contains_key("")) => {
-                Lookup::Unknown("an unset variable names a network")
-            }
-            Some(other) if client.has_unknown_network || other.has_unknown_network => {
-                Lookup::Unknown("one of the networks is not declared")
-            }
-            Some(other) => {
-                let (own, theirs) = (client.location(), other.location());
-                let why = format!(
-                    "no common network has this name: it {own}, and service {} {theirs}",
-                    other.service
-                );
-                Lookup::Apart(vec![self.endpoints[&other.service].1], why, client.absence())
-            }
-            None if host.contains(['.', ':']) => Lookup::External,
-            None if !client.is_named
-                && (self.is_container_name(host, '-') || self.is_container_name(host, '_')) =>
-            {
-                Lookup::Unknown("it is the name of a container only if the project has that name")
-            }
-            None if self.is_container_name(host, '_') => {
-                Lookup::Unknown("only Docker Compose 1 gives a container this name")
-            }
-            None => Lookup::Missing(client.absence()),
+    /// Returns the services that have this host name on any network, after the one that the
+    /// client's `links` give the name.
+    fn endpoints_named(&self, host: &str, client: &Endpoint) -> Vec<&Endpoint> {
+        let mut services = self.services_by_host.get(host).cloned().unwrap_or_default();
+        if let Some(linked) = client.links.get(host) {
+            services.insert(0, linked.clone());
+        }
+        services.iter().filter_map(|service| self.endpoint(service)).collect()
+    }
+
+    /// Returns the result for a name that `other` has, but not on a network of the client.
+    fn explain_unreachable(&self, other: &Endpoint, client: &Endpoint) -> Lookup<'s> {
+        if client.is_on_network("") || other.is_on_network("") {
+            return Lookup::Unknown("an unset variable names a network");
+        }
+        if client.has_unknown_network || other.has_unknown_network {
+            return Lookup::Unknown("one of the networks is not declared");
+        }
+
+        let explanation = format!(
+            "no common network has this name: it {}, and service {} {}",
+            client.describe_networks(),
+            other.service,
+            other.describe_networks()
+        );
+        let service = self.services[&other.service].object;
+        Lookup::Apart(vec![service], explanation, client.source_of_absence())
+    }
+
+    /// Returns the result for a name that no service has.
+    fn explain_unknown_name(&self, host: &str, client: &Endpoint) -> Lookup<'s> {
+        if host.contains(['.', ':']) {
+            return Lookup::External;
+        }
+
+        let is_v1_name = self.is_container_name(host, '_');
+        if !client.is_named && (is_v1_name || self.is_container_name(host, '-')) {
+            Lookup::Unknown("it is the name of a container only if the project has that name")
+        } else if is_v1_name {
+            Lookup::Unknown("only Docker Compose 1 gives a container this name")
+        } else {
+            Lookup::Missing(client.source_of_absence())
         }
     }
 
-    /// Whether it has the form `PROJECT-SERVICE-1`.
+    /// Whether a host name has the form `PROJECT-SERVICE-1`, with this separator.
     fn is_container_name(&self, host: &str, separator: char) -> bool {
-        let start = host
-            .rsplit_once(separator)
-            .filter(|(_, number)| number.parse::<u16>().is_ok())
-            .map_or("", |(start, _)| start);
-        start.match_indices(separator).any(|(at, _)| self.endpoints.contains_key(&start[at + 1..]))
+        let Some((project_and_service, number)) = host.rsplit_once(separator) else { return false };
+        if number.parse::<u16>().is_err() {
+            return false;
+        }
+        // The names of both the project and the service may contain the separator.
+        project_and_service
+            .match_indices(separator)
+            .any(|(offset, _)| self.services.contains_key(&project_and_service[offset + 1..]))
     }
 }

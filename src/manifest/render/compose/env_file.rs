@@ -10,130 +10,177 @@ use crate::manifest::{
 };
 use std::path::Path;
 
+const BYTE_ORDER_MARK: char = '\u{feff}';
+
+/// The syntax of an env file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Format {
+    /// The default, with quotes, comments and references to other variables.
     Dotenv,
-    /// `format: raw`: a value is the rest of its line, with quotes and dollar signs.
+    /// `format: raw`: a value is the rest of its line, including quotes and dollar signs.
     Raw,
 }
 
+/// One entry of an env file. A quoted value may span several lines.
 #[derive(Debug, PartialEq, Eq)]
-enum Statement<'t> {
+enum EnvStatement<'t> {
     Comment,
-    /// A name alone takes its value from outside.
+    /// A name without a value. It takes its value from the outer variables.
     Inherited(&'t str),
+    /// A name and a value in which `$` has no special meaning.
     Literal(&'t str, String),
+    /// A name and a value that may refer to other variables.
     Interpolated(&'t str, String),
     Invalid,
 }
 
-/// Adds the variables of a file to `own`. Values see `outer` first, then `own`. Returns the first
-/// line that was skipped as invalid.
+/// Adds the variables that a file defines to `defined`.
+///
+/// A reference to a variable is looked up in `outer` first, then in `defined`. Invalid lines are
+/// skipped, and the location of the first one is returned.
 pub(super) fn parse(
     (file, text): (&Path, &str),
     format: Format,
     outer: &[&Variables],
-    own: &mut Variables,
+    defined: &mut Variables,
     guard: &Guard,
 ) -> Result<Option<Place>, ManifestError> {
-    let (mut rest, mut invalid) = (text.trim_start_matches('\u{feff}').trim_start(), None);
+    let mut rest = text.trim_start_matches(BYTE_ORDER_MARK).trim_start();
+    let mut first_invalid = None;
     while !rest.is_empty() {
-        let before = &text[..text.len() - rest.len()];
-        let place = || Place {
-            line: before.split('\n').count() as u64,
-            ..Place::of_file(files::normal(file))
-        };
-        let (statement, after) = statement(rest, format);
-        let spent = guard
-            .spend(Cost::Values, 1)
-            .and_then(|()| guard.spend(Cost::Content, rest.len() - after.len()));
-        spent.map_err(|refused| refused.at(place()))?;
+        let parsed_text = &text[..text.len() - rest.len()];
+        let place = || place_after(file, parsed_text);
+
+        let (statement, after) = parse_statement(rest, format);
+        let length = rest.len() - after.len();
+        guard.spend(Cost::Values, 1).map_err(|refused| refused.at(place()))?;
+        guard.spend(Cost::Content, length).map_err(|refused| refused.at(place()))?;
         rest = after.trim_start();
+
         let (name, template) = match statement {
-            Statement::Interpolated(name, template) => (name, template),
-            Statement::Literal(name, value) => (name, value.replace('$', "$$")),
-            Statement::Inherited(name) if lookup(outer, name).is_some() => {
+            EnvStatement::Interpolated(name, template) => (name, template),
+            EnvStatement::Literal(name, value) => (name, value.replace('$', "$$")),
+            EnvStatement::Inherited(name) if lookup(outer, name).is_some() => {
                 (name, format!("${{{name}}}"))
             }
-            Statement::Invalid if invalid.is_none() => {
-                invalid = Some(place());
+            EnvStatement::Invalid if first_invalid.is_none() => {
+                first_invalid = Some(place());
                 continue;
             }
             _ => continue,
         };
-        let value =
-            interpolate(&template, &[outer, &[own]].concat(), &mut |_, _| String::new(), guard);
-        own.insert(name.to_owned(), value.map_err(|refused| refused.at(place()))?);
+
+        let mut layers = outer.to_vec();
+        layers.push(&*defined);
+        let value = interpolate(&template, &layers, &mut |_, _| String::new(), guard)
+            .map_err(|refused| refused.at(place()))?;
+        defined.insert(name.to_owned(), value);
     }
-    Ok(invalid)
+    Ok(first_invalid)
 }
 
+/// Returns the location of the line on which `parsed_text`, the start of the file, ends.
+fn place_after(file: &Path, parsed_text: &str) -> Place {
+    let line = parsed_text.split('\n').count() as u64;
+    Place { line, ..Place::of_file(files::normal(file)) }
+}
+
+/// Returns the first line without its line ending, and the remaining text.
 fn split_line(text: &str) -> (&str, &str) {
     let (line, rest) = text.split_once('\n').unwrap_or((text, ""));
     (line.strip_suffix('\r').unwrap_or(line), rest)
 }
 
-/// The statement at the start of a text, and the rest.
-fn statement(text: &str, format: Format) -> (Statement<'_>, &str) {
+/// Returns the statement at the start of `text`, and the remaining text.
+fn parse_statement(text: &str, format: Format) -> (EnvStatement<'_>, &str) {
+    let (line, rest) = split_line(text);
     if text.starts_with('#') {
-        return (Statement::Comment, split_line(text).1);
+        return (EnvStatement::Comment, rest);
     }
+
     if format == Format::Raw {
-        let (line, rest) = split_line(text);
-        return (
-            line.split_once('=').map_or(Statement::Inherited(line), |(name, value)| {
-                Statement::Literal(name, value.into())
-            }),
-            rest,
-        );
+        let statement = match line.split_once('=') {
+            Some((name, value)) => EnvStatement::Literal(name, value.into()),
+            None => EnvStatement::Inherited(line),
+        };
+        return (statement, rest);
     }
-    assignment(text).unwrap_or_else(|| (Statement::Invalid, split_line(text).1))
+
+    parse_assignment(text).unwrap_or((EnvStatement::Invalid, rest))
 }
 
-fn assignment(text: &str) -> Option<(Statement<'_>, &str)> {
-    let text =
-        text.strip_prefix("export").filter(|rest| rest.starts_with([' ', '\t'])).unwrap_or(text);
-    let (name, rest) = text.split_at(text.find(['=', ':', '\n']).unwrap_or(text.len()));
-    let is_of_name = |letter: char| letter.is_alphanumeric() || "_.-[]".contains(letter);
-    let name = Some(name.trim()).filter(|name| !name.is_empty() && name.chars().all(is_of_name))?;
+/// Parses `NAME=value`, `NAME: value` or `NAME`, each with an optional `export`. Returns `None` if
+/// the name is invalid or a quote is not closed.
+fn parse_assignment(text: &str) -> Option<(EnvStatement<'_>, &str)> {
+    let text = match text.strip_prefix("export") {
+        Some(rest) if rest.starts_with([' ', '\t']) => rest,
+        _ => text,
+    };
+
+    let name_end = text.find(['=', ':', '\n']).unwrap_or(text.len());
+    let (name, rest) = text.split_at(name_end);
+    let name = name.trim();
+    if !is_valid_name(name) {
+        return None;
+    }
+
     let Some(value) = rest.strip_prefix(['=', ':']) else {
-        return Some((Statement::Inherited(name), rest));
+        return Some((EnvStatement::Inherited(name), rest));
     };
     let value = value.trim_start_matches(|letter: char| letter.is_whitespace() && letter != '\n');
     match value.split_at_checked(1) {
-        Some(("'", inner)) => {
-            quoted(inner, '\'').map(|(value, rest)| (Statement::Literal(name, value), rest))
+        Some(("'", quoted)) => {
+            let (value, rest) = parse_quoted(quoted, '\'')?;
+            Some((EnvStatement::Literal(name, value), rest))
         }
-        Some(("\"", inner)) => {
-            quoted(inner, '"').map(|(value, rest)| (Statement::Interpolated(name, value), rest))
+        Some(("\"", quoted)) => {
+            let (value, rest) = parse_quoted(quoted, '"')?;
+            Some((EnvStatement::Interpolated(name, value), rest))
         }
         _ => {
             let (line, rest) = split_line(value);
-            Some((
-                Statement::Interpolated(name, line.split(" #").next()?.trim_end().to_owned()),
-                rest,
-            ))
+            let before_comment = line.split(" #").next()?.trim_end();
+            Some((EnvStatement::Interpolated(name, before_comment.to_owned()), rest))
         }
     }
 }
 
-/// The unescaped text up to the closing quote, and the rest.
-fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
-    let (mut value, mut letters) = (String::new(), text.chars());
+fn is_valid_name(name: &str) -> bool {
+    let is_allowed = |letter: char| letter.is_alphanumeric() || "_.-[]".contains(letter);
+    !name.is_empty() && name.chars().all(is_allowed)
+}
+
+/// Returns the unescaped text up to the closing quote, and the text after that quote. Returns
+/// `None` if the quote is not closed.
+fn parse_quoted(text: &str, quote: char) -> Option<(String, &str)> {
+    let mut value = String::new();
+    let mut letters = text.chars();
     loop {
         match letters.next()? {
             letter if letter == quote => return Some((value, letters.as_str())),
-            '\\' => match letters.next()? {
-                letter if letter == quote => value.push(quote),
-                letter if quote == '\'' => value.extend(['\\', letter]),
-                '$' => value.push_str("$$"),
-                letter => match "abfnrtv\\".find(letter) {
-                    Some(at) => value.push(b"\x07\x08\x0c\n\r\t\x0b\\"[at].into()),
-                    None => value.extend(['\\', letter]),
-                },
-            },
+            '\\' => push_escaped(&mut value, letters.next()?, quote),
             letter => value.push(letter),
         }
+    }
+}
+
+/// Appends the meaning of a backslash followed by `letter`, within this kind of quote.
+fn push_escaped(value: &mut String, letter: char, quote: char) {
+    match letter {
+        _ if letter == quote => value.push(quote),
+        // Within single quotes, only the quote itself can be escaped.
+        _ if quote == '\'' => value.extend(['\\', letter]),
+        // Interpolation turns `$$` into `$`.
+        '$' => value.push_str("$$"),
+        'a' => value.push('\x07'),
+        'b' => value.push('\x08'),
+        'f' => value.push('\x0c'),
+        'n' => value.push('\n'),
+        'r' => value.push('\r'),
+        't' => value.push('\t'),
+        'v' => value.push('\x0b'),
+        '\\' => value.push('\\'),
+        _ => value.extend(['\\', letter]),
     }
 }
 

@@ -1,4 +1,8 @@
-//! Finds the variables of a project and of its services. A missing env file gets a stand-in.
+//! Collects the variables of a Compose project and of its services, from the process and from env
+//! files.
+//!
+//! Env files are often missing from a checkout. A missing file is replaced by stand-in values,
+//! which come from a sample such as `.env.example` if there is one.
 
 use super::{
     Remarks, STAND_IN_PASSWORD,
@@ -17,36 +21,38 @@ use crate::{
         redis::concern::is_password,
     },
 };
-use serde_json::{Value, json};
+use serde_json::{Map, Value};
 use std::{
     collections::{BTreeMap, BTreeSet},
     env,
     path::{Path, PathBuf},
 };
 
+/// The variable that sets the name of the project.
 pub(super) const PROJECT_NAME: &str = "COMPOSE_PROJECT_NAME";
-/// Endings of the samples that projects keep of their env files.
-const SAMPLES: [&str; 5] = [".example", ".sample", ".template", ".dist", "-example"];
+/// Common suffixes in the names of sample env files, as in `.env.example`.
+const SAMPLE_SUFFIXES: [&str; 5] = [".example", ".sample", ".template", ".dist", "-example"];
 
+/// Reads env files, and keeps track of those that were read, missing or invalid.
 pub(super) struct Environment {
     trust: Trust,
-    /// The variables of this process, which outweigh those of any file.
+    /// The variables of this process. They take precedence over those of any file.
     pub(super) process: Variables,
     /// The env files that were read.
     pub(super) files: BTreeSet<PathBuf>,
-    /// Those that are required and missing, each with the line that names it.
-    missing: BTreeMap<PathBuf, Place>,
+    /// The required env files that are missing, each with the line that names it.
+    missing_files: BTreeMap<PathBuf, Place>,
     /// The first invalid line of each file.
-    invalid: BTreeMap<PathBuf, Place>,
+    invalid_lines: BTreeMap<PathBuf, Place>,
     guard: Guard,
 }
 
-/// Refuses a file outside the repository, if the change is not trusted.
+/// Fails if the change is not trusted and the file is outside the repository.
 pub(super) fn admit(file: &Path, place: &Place, trust: &Trust) -> Result<(), ManifestError> {
-    trust.admits_path(file).then_some(()).ok_or_else(|| ManifestError::Compose {
-        place: place.clone(),
-        words: trust.refuse_path(file),
-    })
+    if trust.admits_path(file) {
+        return Ok(());
+    }
+    Err(ManifestError::Compose { place: place.clone(), words: trust.refuse_path(file) })
 }
 
 impl Environment {
@@ -56,93 +62,102 @@ impl Environment {
             trust: trust.clone(),
             process: Variables::new(),
             files: BTreeSet::new(),
-            missing: BTreeMap::new(),
-            invalid: BTreeMap::new(),
+            missing_files: BTreeMap::new(),
+            invalid_lines: BTreeMap::new(),
         }
     }
 
-    /// In `gate`, each file of the base admits the variables that it names.
+    /// Reads the variables of this process.
+    ///
+    /// Call this after each new Compose file: in `gate`, each file of the base version makes the
+    /// variables that it names visible.
     pub(super) fn read_process(&mut self) {
-        let all = self.trust.compose_environment().unwrap_or_else(|| env::vars_os().collect());
-        self.process = all
+        let visible = self.trust.compose_environment().unwrap_or_else(|| env::vars_os().collect());
+        self.process = visible
             .into_iter()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
             .collect();
+
+        // An empty project name counts as unset.
         self.process.retain(|name, value| name != PROJECT_NAME || !value.is_empty());
     }
 
-    /// Adds the variables of a file to `own`. Returns whether it could be read: it may be absent or
-    /// encrypted.
-    fn read(
+    /// Adds the variables of a file to `defined`. Returns whether the file could be read: it may be
+    /// absent or encrypted.
+    fn read_file(
         &mut self,
         file: &Path,
         format: Format,
         outer: &[&Variables],
-        own: &mut Variables,
+        defined: &mut Variables,
     ) -> Result<bool, ManifestError> {
-        let Some(text) = self
-            .trust
-            .admits_path(file)
-            .then(|| files::read_text(file, self.trust.root()).ok())
-            .flatten()
-        else {
+        if !self.trust.admits_path(file) {
+            return Ok(false);
+        }
+        let Ok(text) = files::read_text(file, self.trust.root()) else {
             return Ok(false);
         };
         self.files.insert(files::normal(file));
-        let invalid = env_file::parse(
-            (file, &text),
-            format,
-            &[&[&self.process], outer].concat(),
-            own,
-            &self.guard,
-        )?;
-        self.invalid.extend(invalid.map(|place| (file.to_owned(), place)));
+
+        let mut layers = vec![&self.process];
+        layers.extend_from_slice(outer);
+        let invalid_line = env_file::parse((file, &text), format, &layers, defined, &self.guard)?;
+        if let Some(place) = invalid_line {
+            self.invalid_lines.insert(file.to_owned(), place);
+        }
         Ok(true)
     }
 
-    /// The variables of a project: those of the one that includes it, then those of its files.
-    /// Files that are `named_at` a line are required.
+    /// Returns the variables of a project: those of its env files, overridden by `outer`, the
+    /// variables of the project that includes it.
+    ///
+    /// `named_at` is the line that names the files, which makes them required. It is `None` for the
+    /// optional default file.
     pub(super) fn of_project(
         &mut self,
         files: &[PathBuf],
         outer: &Variables,
         named_at: Option<&Place>,
     ) -> Result<Variables, ManifestError> {
-        let mut own = Variables::new();
+        let mut variables = Variables::new();
         for file in files.iter().filter(|file| *file != Path::new("/dev/null")) {
-            named_at.map_or(Ok(()), |place| admit(file, place, &self.trust))?;
-            if !self.read(file, Format::Dotenv, &[outer], &mut own)? {
-                self.missing.extend(named_at.map(|place| (file.clone(), place.clone())));
+            if let Some(place) = named_at {
+                admit(file, place, &self.trust)?;
+            }
+            let was_read = self.read_file(file, Format::Dotenv, &[outer], &mut variables)?;
+            if !was_read && let Some(place) = named_at {
+                self.missing_files.insert(file.clone(), place.clone());
             }
         }
-        own.extend(outer.clone());
-        Ok(own)
+
+        variables.extend(outer.clone());
+        Ok(variables)
     }
 
-    /// The variables of the sample that stands beside an env file.
+    /// Returns the variables of the sample next to an env file, or none if there is no sample.
     pub(super) fn sample_of(
         &mut self,
         file: &Path,
         outer: &Variables,
     ) -> Result<Variables, ManifestError> {
-        let (name, mut sample) =
-            (file.file_name().unwrap_or_default().to_string_lossy(), Variables::new());
-        for name in SAMPLES
-            .iter()
-            .map(|end| format!("{name}{end}"))
-            .chain([format!("example{name}"), format!("sample{name}")])
-        {
-            let file = file.with_file_name(name);
-            if self.read(&file, Format::Dotenv, &[outer], &mut sample)? {
-                self.invalid.remove(&file);
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        let with_suffix = SAMPLE_SUFFIXES.iter().map(|suffix| format!("{name}{suffix}"));
+        let with_prefix = [format!("example{name}"), format!("sample{name}")];
+
+        let mut variables = Variables::new();
+        for sample_name in with_suffix.chain(with_prefix) {
+            let sample = file.with_file_name(sample_name);
+            if self.read_file(&sample, Format::Dotenv, &[outer], &mut variables)? {
+                // Invalid lines in a sample are not reported.
+                self.invalid_lines.remove(&sample);
                 break;
             }
         }
-        Ok(sample)
+        Ok(variables)
     }
 
-    /// The `environment` of a service over the variables of its env files, which are named at
-    /// `place`.
+    /// Returns the variables of a service as a JSON object: those of its env files, overridden by
+    /// its `environment`. `place` is the location of its `env_file`.
     pub(super) fn of_service(
         &mut self,
         service: &Value,
@@ -150,64 +165,71 @@ impl Environment {
         outer: &Variables,
         place: &Place,
     ) -> Result<Value, ManifestError> {
-        let (given, mut all) = (texts(service, "/environment"), Variables::new());
+        let inline = texts(service, "/environment");
+        let mut from_files = Variables::new();
         for entry in list(service, "/env_file") {
             let file = files::normal(&folder.join(text(entry, "/path")));
             admit(&file, place, &self.trust)?;
+
             let format = if entry["format"] == "raw" { Format::Raw } else { Format::Dotenv };
-            if !self.read(&file, format, &[outer, &given], &mut all)? && entry["required"] != false
-            {
-                all.extend(self.stand_in(&file, service, outer, place)?);
-                self.missing.entry(file).or_insert_with(|| place.clone());
+            let was_read = self.read_file(&file, format, &[outer, &inline], &mut from_files)?;
+            let is_required = entry["required"] != false;
+            if !was_read && is_required {
+                from_files.extend(self.stand_ins_for_file(&file, service, outer, place)?);
+                self.missing_files.entry(file).or_insert_with(|| place.clone());
             }
         }
-        Ok(all
-            .into_iter()
-            .map(|(name, value)| (name, json!(value)))
-            .chain(map(service, "/environment").clone())
-            .collect())
+
+        let mut environment: Map<String, Value> =
+            from_files.into_iter().map(|(name, value)| (name, Value::String(value))).collect();
+        environment.extend(map(service, "/environment").clone());
+        Ok(Value::Object(environment))
     }
 
-    /// The sample of a missing env file, and the passwords that the service's commands expect of
-    /// it.
-    fn stand_in(
+    /// Returns the variables that replace a missing env file: those of its sample, and the
+    /// passwords that the commands of the service refer to.
+    fn stand_ins_for_file(
         &mut self,
         file: &Path,
         service: &Value,
         outer: &Variables,
         place: &Place,
     ) -> Result<Variables, ManifestError> {
-        let mut sample = self.sample_of(file, outer)?;
+        let mut stand_ins = self.sample_of(file, outer)?;
+
+        // The interpolation only serves to collect the names that the commands refer to.
         let commands = ["command", "entrypoint", "healthcheck"]
             .map(|field| service[field].to_string())
             .concat();
-        let mut note = |name: &str, _: &str| sample.entry(name.to_owned()).or_default().clone();
-        interpolate(&commands, &[], &mut note, &self.guard)
+        let mut add_name =
+            |name: &str, _: &str| stand_ins.entry(name.to_owned()).or_default().clone();
+        interpolate(&commands, &[], &mut add_name, &self.guard)
             .map_err(|refused| refused.at(place.clone()))?;
-        sample
-            .iter_mut()
-            .filter(|(name, _)| is_password(name))
-            .for_each(|(_, value)| *value = STAND_IN_PASSWORD.into());
-        sample.retain(|_, value| !value.is_empty());
-        Ok(sample)
+
+        for (name, value) in &mut stand_ins {
+            if is_password(name) {
+                *value = STAND_IN_PASSWORD.into();
+            }
+        }
+        stand_ins.retain(|_, value| !value.is_empty());
+        Ok(stand_ins)
     }
 
+    /// Returns a remark for each file with an invalid line, and one for all missing files.
     pub(super) fn remarks(&self) -> Remarks {
-        let names = self
-            .missing
-            .keys()
-            .map(|file| file.display().to_string())
-            .collect::<Vec<_>>()
-            .join(", ");
-        let missing = self.missing.values().next().map(|place| {
-            (place.clone(), format!("stand-ins replace the missing env files {names}"))
-        });
-        let words =
-            "this line cannot be read and is skipped: write NAME=value, and close each quote";
-        self.invalid
-            .values()
-            .map(|place| (place.clone(), words.to_owned()))
-            .chain(missing)
-            .collect()
+        let mut remarks = Remarks::new();
+        for place in self.invalid_lines.values() {
+            let message =
+                "this line cannot be read and is skipped: write NAME=value, and close each quote";
+            remarks.push((place.clone(), message.to_owned()));
+        }
+
+        if let Some(place) = self.missing_files.values().next() {
+            let names: Vec<String> =
+                self.missing_files.keys().map(|file| file.display().to_string()).collect();
+            let message = format!("stand-ins replace the missing env files {}", names.join(", "));
+            remarks.push((place.clone(), message));
+        }
+        remarks
     }
 }

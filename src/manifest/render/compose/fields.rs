@@ -1,5 +1,8 @@
-//! The class of each field of a service: enforced, without effect on a verdict, or ignored with a
-//! record.
+//! Sorts each field of a Compose service into one of three classes: enforced, without effect on a
+//! verdict, or ignored.
+//!
+//! An ignored field is recorded in the service's object. Reports show it as an [`Assumption`],
+//! whose effect says how the field could change a verdict.
 
 use super::{
     Project, annotate,
@@ -23,27 +26,29 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::path::Path;
 
-/// Where one of these cannot be enforced, Redis has an obstacle or a record.
+/// The fields that a run enforces. Where it cannot, the Redis gets an obstacle, or the field is
+/// recorded as ignored.
 const ENFORCED: &str = "build cap_add cap_drop command configs container_name depends_on deploy \
                         entrypoint env_file environment expose extends extra_hosts group_add \
                         healthcheck hostname image links mem_limit network_mode networks ports \
                         read_only restart scale secrets stop_grace_period tmpfs user volumes \
                         volumes_from working_dir";
 
-/// These change nothing of what a Redis keeps or whom it answers.
+/// The fields that affect neither the data that a Redis keeps nor the clients that it answers.
 const WITHOUT_EFFECT: &str = "annotations attach cgroup cpu_count cpu_percent cpu_period \
                               cpu_rt_period cpu_rt_runtime cpu_shares credential_spec develop \
                               device_cgroup_rules gpus init ipc isolation label_file labels \
                               logging mac_address mem_reservation models oom_score_adj platform \
                               profiles pull_policy pull_refresh_after stdin_open tty";
 
-/// The prefix of the annotations of ignored fields. Each has a digest of its value, so that `gate`
-/// sees a change.
+/// The prefix of the annotations of ignored fields. Each holds a digest of the field's value, so
+/// that `gate` sees a change.
 const IGNORED: &str = "ignored.redis-conformance.io/";
-/// The prefix of the locations of such fields in a service that is no Redis or Sentinel.
+/// The prefix of the keys in `Object::places` for the ignored fields of an application, which is
+/// any service other than a Redis or Sentinel.
 const IGNORED_IN_APPLICATION: &str = "ignored-in-application/";
 /// The key for another service that changes the data or the persistence of Redis at each `up`. A
-/// run does not repeat that.
+/// run does not repeat that change.
 const SETUP: &str = "setup-by-client";
 /// Redis has fewer threads and child processes than this.
 const ENOUGH_PROCESSES: i64 = 32;
@@ -51,57 +56,63 @@ const ENOUGH_PROCESSES: i64 = 32;
 const ENOUGH_FILES: i64 = 128;
 
 /// A field that the run ignores.
-struct Ignored {
-    /// Its path with dots. A word after a hyphen tells two rows for one field apart.
+struct IgnoredField {
+    /// The path of the field, with dots. If a field has several entries, a suffix after a hyphen
+    /// distinguishes them, as in `depends_on-files`.
     key: &'static str,
     effect: Effect,
     topic: Topic,
-    /// Whether this value needs a record.
+    /// Whether ignoring this value must be recorded.
     matters: fn(&Value) -> bool,
 }
 
-impl Ignored {
-    /// The value in this service, if it needs a record.
-    fn value<'s>(&self, service: &'s Value) -> Option<&'s Value> {
-        let value = service.pointer(&format!("/{}", field_of(self.key).replace('.', "/")))?;
-        let is_empty =
-            value.is_null() || *value == false || value.as_array().is_some_and(Vec::is_empty);
-        (!is_empty && (self.matters)(value)).then_some(value)
+impl IgnoredField {
+    /// Returns the value of the field in a service, or `None` if it is empty or does not matter.
+    fn relevant_value<'s>(&self, service: &'s Value) -> Option<&'s Value> {
+        let value = service.pointer(&format!("/{}", field_path(self.key)))?;
+        let is_empty_list = value.as_array().is_some_and(Vec::is_empty);
+        if value.is_null() || *value == false || is_empty_list {
+            return None;
+        }
+        (self.matters)(value).then_some(value)
     }
 
-    fn record(&self, subject: String, service: &Object, place: &Place) -> Assumption {
+    fn assumption(&self, subject: String, service: &Object, place: &Place) -> Assumption {
         let remedy = if matches!(self.effect, Effect::Decides | Effect::Hinders) {
             "; test a copy that does without it"
         } else {
             ""
         };
-        let text = format!(
+        let message = format!(
             "{} of {} ({place}) is ignored here{remedy}",
-            self.name(),
+            self.display_name(),
             service.service_name()
         );
-        Assumption::new(Kind::Ignored, self.effect, subject, text).about(self.topic)
+        Assumption::new(Kind::Ignored, self.effect, subject, message).about(self.topic)
     }
 
-    fn name(&self) -> String {
+    fn display_name(&self) -> String {
         if self.key == SETUP {
             "another service's setup".to_owned()
         } else {
-            format!("`{}`", field_of(self.key))
+            format!("`{}`", field_name(self.key))
         }
     }
 }
 
-const fn always(key: &'static str, effect: Effect, topic: Topic) -> Ignored {
-    Ignored { key, effect, topic, matters: |_| true }
+/// A field that matters whenever it is set.
+const fn always(key: &'static str, effect: Effect, topic: Topic) -> IgnoredField {
+    IgnoredField { key, effect, topic, matters: |_| true }
 }
 
-/// The rest of the project decides whether it matters.
-const fn in_context(key: &'static str, effect: Effect, topic: Topic) -> Ignored {
-    Ignored { key, effect, topic, matters: |_| false }
+/// A field whose value alone does not show whether it matters. The rest of the project decides, and
+/// [`Project::ignore`] records it.
+const fn in_context(key: &'static str, effect: Effect, topic: Topic) -> IgnoredField {
+    IgnoredField { key, effect, topic, matters: |_| false }
 }
 
-const RECORDED: &[Ignored] = &[
+/// The ignored fields of a Redis or Sentinel.
+const SERVER_FIELDS: &[IgnoredField] = &[
     always("blkio_config", Effect::Helps, Topic::Capacity),
     always("cgroup_parent", Effect::Helps, Topic::Capacity),
     always("cpu_quota", Effect::Helps, Topic::Capacity),
@@ -111,8 +122,8 @@ const RECORDED: &[Ignored] = &[
     in_context("depends_on-start", Effect::Hinders, Topic::Start),
     in_context("depends_on-success", Effect::Helps, Topic::Start),
     always("deploy.resources.limits.cpus", Effect::Helps, Topic::Capacity),
-    Ignored {
-        matters: is_few_processes,
+    IgnoredField {
+        matters: allows_few_processes,
         ..always("deploy.resources.limits.pids", Effect::Decides, Topic::Any)
     },
     always("devices", Effect::Hinders, Topic::Start),
@@ -127,7 +138,10 @@ const RECORDED: &[Ignored] = &[
     in_context("networks-undeclared", Effect::Helps, Topic::Start),
     always("oom_kill_disable", Effect::Decides, Topic::Capacity),
     always("pid", Effect::Decides, Topic::Kernel),
-    Ignored { matters: is_few_processes, ..always("pids_limit", Effect::Decides, Topic::Any) },
+    IgnoredField {
+        matters: allows_few_processes,
+        ..always("pids_limit", Effect::Decides, Topic::Any)
+    },
     always("post_start", Effect::Decides, Topic::Any),
     always("pre_start", Effect::Decides, Topic::Any),
     always("pre_stop", Effect::Decides, Topic::Stop),
@@ -135,134 +149,188 @@ const RECORDED: &[Ignored] = &[
     in_context("privileged-script", Effect::Hinders, Topic::Start),
     always("provider", Effect::Decides, Topic::Any),
     in_context("read_only", Effect::Helps, Topic::Any),
-    Ignored { matters: |name| name != "runc", ..always("runtime", Effect::Helps, Topic::Any) },
-    Ignored { matters: has_own_profile, ..always("security_opt", Effect::Helps, Topic::Any) },
+    IgnoredField { matters: |name| name != "runc", ..always("runtime", Effect::Helps, Topic::Any) },
+    IgnoredField {
+        matters: has_custom_profile,
+        ..always("security_opt", Effect::Helps, Topic::Any)
+    },
     in_context(SETUP, Effect::Decides, Topic::Any),
     always("shm_size", Effect::Helps, Topic::Capacity),
-    Ignored { matters: is_other_signal, ..always("stop_signal", Effect::Decides, Topic::LastSave) },
+    IgnoredField {
+        matters: is_signal_without_save,
+        ..always("stop_signal", Effect::Decides, Topic::LastSave)
+    },
     always("storage_opt", Effect::Helps, Topic::Capacity),
     always("sysctls", Effect::Decides, Topic::Kernel),
     always("ulimits", Effect::Decides, Topic::Kernel),
-    Ignored { matters: has_tight_limit, ..always("ulimits-tight", Effect::Decides, Topic::Any) },
+    IgnoredField {
+        matters: has_tight_limit,
+        ..always("ulimits-tight", Effect::Decides, Topic::Any)
+    },
     always("use_api_socket", Effect::Hinders, Topic::Start),
-    Ignored { matters: is_unknown_user, ..always("user", Effect::Decides, Topic::Any) },
+    IgnoredField { matters: is_unknown_user, ..always("user", Effect::Decides, Topic::Any) },
     always("userns_mode", Effect::None, Topic::Any),
     always("uts", Effect::None, Topic::Any),
-    Ignored {
+    IgnoredField {
         matters: |name| name != "local",
         ..always("volume_driver", Effect::Helps, Topic::Any)
     },
 ];
 
-/// These differ for a service that is no Redis or Sentinel.
-const RECORDED_IN_APPLICATION: &[Ignored] = &[
+/// The entries that add to those above, or replace them, for an application.
+const APPLICATION_FIELDS: &[IgnoredField] = &[
     always("cap_add", Effect::Hinders, Topic::Start),
-    Ignored { matters: awaits_completion, ..always("depends_on", Effect::Helps, Topic::Start) },
-    Ignored { matters: has_unknown_group, ..always("group_add", Effect::Hinders, Topic::Start) },
-    Ignored { matters: is_unknown_user, ..always("user", Effect::Helps, Topic::Any) },
+    IgnoredField {
+        matters: awaits_completion,
+        ..always("depends_on", Effect::Helps, Topic::Start)
+    },
+    IgnoredField {
+        matters: has_unknown_group,
+        ..always("group_add", Effect::Hinders, Topic::Start)
+    },
+    IgnoredField { matters: is_unknown_user, ..always("user", Effect::Helps, Topic::Any) },
 ];
 
-fn rows_of_application() -> impl Iterator<Item = &'static Ignored> {
-    let common =
-        RECORDED.iter().filter(|row| RECORDED_IN_APPLICATION.iter().all(|own| own.key != row.key));
-    common.chain(RECORDED_IN_APPLICATION)
+/// Returns all ignored fields of an application.
+fn all_application_fields() -> impl Iterator<Item = &'static IgnoredField> {
+    SERVER_FIELDS
+        .iter()
+        .filter(|field| !differs_in_application(field.key))
+        .chain(APPLICATION_FIELDS)
 }
 
-fn awaits_completion(dependencies: &Value) -> bool {
-    map(dependencies, "")
-        .values()
-        .any(|needs| needs["condition"] == "service_completed_successfully")
+fn differs_in_application(key: &str) -> bool {
+    APPLICATION_FIELDS.iter().any(|field| field.key == key)
 }
 
-/// `deploy.replicas` for the key of a row.
-fn field_of(key: &str) -> &str {
+/// Returns a key without its suffix: `depends_on` for `depends_on-files`.
+fn field_name(key: &str) -> &str {
     key.split('-').next().unwrap_or(key)
 }
 
-/// Whether Docker Compose knows a field of this name.
+/// Returns the field of a key with slashes for its dots, for use in a JSON pointer.
+fn field_path(key: &str) -> String {
+    field_name(key).replace('.', "/")
+}
+
+/// Whether Docker Compose knows a service field of this name.
 pub(crate) fn is_field(name: &str) -> bool {
-    let recorded = RECORDED.iter().map(|row| row.key).filter(|key| !key.contains(['.', '-']));
-    name.starts_with("x-")
-        || ENFORCED
-            .split(' ')
-            .chain(WITHOUT_EFFECT.split(' '))
-            .chain(recorded)
-            .any(|field| field == name)
+    if name.starts_with("x-") {
+        return true;
+    }
+
+    let ignored =
+        SERVER_FIELDS.iter().map(|field| field.key).filter(|key| !key.contains(['.', '-']));
+    ENFORCED.split(' ').chain(WITHOUT_EFFECT.split(' ')).chain(ignored).any(|field| field == name)
 }
 
-/// Zero and -1 are no limit.
-fn is_below(limit: &Value, enough: i64) -> bool {
+/// Whether an entry of `depends_on` waits for the other service to complete.
+fn requires_completion(dependency: &Value) -> bool {
+    dependency["condition"] == "service_completed_successfully"
+}
+
+fn awaits_completion(depends_on: &Value) -> bool {
+    map(depends_on, "").values().any(requires_completion)
+}
+
+/// Returns the soft limit of a limit that is either a number or has `soft` and `hard`.
+fn soft_limit(limit: &Value) -> String {
     scalar(limit.get("soft").unwrap_or(limit))
-        .parse::<i64>()
-        .is_ok_and(|limit| (1..enough).contains(&limit))
 }
 
-fn is_few_processes(limit: &Value) -> bool {
+/// Whether a limit is lower than `enough`. Zero and -1 mean no limit.
+fn is_below(limit: &Value, enough: i64) -> bool {
+    soft_limit(limit).parse::<i64>().is_ok_and(|limit| (1..enough).contains(&limit))
+}
+
+fn allows_few_processes(limit: &Value) -> bool {
     is_below(limit, ENOUGH_PROCESSES)
 }
 
-fn has_tight_limit(limits: &Value) -> bool {
-    map(limits, "").iter().any(|(name, limit)| match name.as_str() {
+/// Whether one of the `ulimits` may be too low for Redis.
+fn has_tight_limit(ulimits: &Value) -> bool {
+    map(ulimits, "").iter().any(|(name, limit)| match name.as_str() {
         "core" | "memlock" | "msgqueue" | "nice" | "rtprio" | "sigpending" | "stack" => false,
         "nofile" => is_below(limit, ENOUGH_FILES),
-        "nproc" => is_few_processes(limit),
-        _ => scalar(limit.get("soft").unwrap_or(limit)) != "-1",
+        "nproc" => allows_few_processes(limit),
+        _ => soft_limit(limit) != "-1",
     })
 }
 
-fn has_own_profile(options: &Value) -> bool {
-    let is_harmless = |option: &str| {
-        ["no-new-privileges", "label", "unconfined", "docker-default"]
-            .iter()
-            .any(|word| option.contains(word))
-    };
+/// Whether `security_opt` has an option that is not known to be harmless.
+fn has_custom_profile(options: &Value) -> bool {
+    const HARMLESS: [&str; 4] = ["no-new-privileges", "label", "unconfined", "docker-default"];
+    let is_harmless = |option: &str| HARMLESS.iter().any(|word| option.contains(word));
     !list(options, "").iter().filter_map(Value::as_str).all(is_harmless)
 }
 
-/// Redis saves at SIGTERM and SIGINT.
-fn is_other_signal(signal: &Value) -> bool {
-    !["", "TERM", "INT", "15", "2"]
-        .contains(&scalar(signal).to_uppercase().trim_start_matches("SIG"))
+/// Whether a `stop_signal` is neither SIGTERM nor SIGINT, at which Redis saves its data.
+fn is_signal_without_save(signal: &Value) -> bool {
+    let signal = scalar(signal).to_uppercase();
+    !matches!(signal.trim_start_matches("SIG"), "" | "TERM" | "INT" | "15" | "2")
 }
 
+/// Whether `user` is a name whose ID only the image knows.
 fn is_unknown_user(user: &Value) -> bool {
-    scalar(user).split(':').next().is_some_and(|name| !name.is_empty() && user_id(name).is_none())
+    let user_and_group = scalar(user);
+    let name = user_and_group.split(':').next().unwrap_or_default();
+    !name.is_empty() && user_id(name).is_none()
 }
 
 fn has_unknown_group(groups: &Value) -> bool {
     list(groups, "").iter().any(|group| user_id(&scalar(group)).is_none())
 }
 
-/// The words of `entrypoint` and `command`.
+/// Returns the words of `entrypoint`, followed by those of `command`.
 fn command_line(service: &Value) -> Vec<String> {
-    let fields =
-        [&service["entrypoint"], &service["command"]].into_iter().filter(|field| !field.is_null());
-    fields.filter_map(Command::of).flat_map(|command| command.words).collect()
+    [&service["entrypoint"], &service["command"]]
+        .into_iter()
+        .filter(|field| !field.is_null())
+        .filter_map(Command::of)
+        .flat_map(|command| command.words)
+        .collect()
 }
 
+/// Returns the commands that a service runs, including those of an inline shell script.
 fn commands(service: &Value) -> Vec<roles::Command> {
-    roles::commands_of(&Vec::from_iter(command_line(service).into_iter().map(Value::from)))
+    let words: Vec<Value> = command_line(service).into_iter().map(Value::from).collect();
+    roles::commands_of(&words)
 }
 
-/// Whether all that a service runs leaves the content of files alone.
+/// Whether a service runs commands, and none of them changes the content of a file.
 fn only_sets_owners(service: &Value) -> bool {
-    let all = commands(service);
-    !all.is_empty() && all.iter().all(|command| command.is_followed || keeps_content(command))
+    let commands = commands(service);
+    !commands.is_empty()
+        && commands.iter().all(|command| command.is_followed || keeps_content(command))
 }
 
+/// Whether a command is known not to change the content of any file.
 fn keeps_content(command: &roles::Command) -> bool {
+    let writes_to_file = command.output.as_ref().is_some_and(|file| !file.starts_with("/dev/"));
+    if writes_to_file {
+        return false;
+    }
+
     match command.program() {
-        _ if command.output.as_ref().is_some_and(|file| !file.starts_with("/dev/")) => false,
         "find" => command.has_argument("chown") || command.has_argument("chmod"),
-        program => {
-            ["chown", "chmod", "chgrp", "mkdir", "ls", "set", "true", "exit"].contains(&program)
-        }
+        "chown" | "chmod" | "chgrp" | "mkdir" | "ls" | "set" | "true" | "exit" => true,
+        _ => false,
     }
 }
 
-/// Whether a service that starts with the project flushes the Redis of this name, or sets its
+/// Whether a service starts with the project, and flushes the Redis of this name or sets its
 /// persistence.
-fn changes_what_is_kept(service: &Value, redis: &str) -> bool {
+fn changes_data_at_start(service: &Value, redis_name: &str) -> bool {
+    let may_call_cli =
+        ["entrypoint", "command"].iter().any(|field| service[*field].to_string().contains("-cli"));
+    let starts_by_default = service["profiles"].is_null();
+    if !may_call_cli || !starts_by_default {
+        return false;
+    }
+    commands(service).iter().any(|command| changes_data(command, redis_name))
+}
+
+fn changes_data(command: &roles::Command, redis_name: &str) -> bool {
     const CHANGES: [&str; 5] = [
         "flushall",
         "flushdb",
@@ -270,160 +338,210 @@ fn changes_what_is_kept(service: &Value, redis: &str) -> bool {
         "config set appendfsync",
         "config set save",
     ];
-    let is_change = |command: &roles::Command| {
-        command.is_given(redis) && CHANGES.iter().any(|words| command.is_given(words))
-    };
-    let may_call =
-        ["entrypoint", "command"].iter().any(|field| service[*field].to_string().contains("-cli"));
-    may_call
-        && service["profiles"].is_null()
-        && commands(service).iter().any(|command| command.is_redis_cli() && is_change(command))
+    command.is_redis_cli()
+        && command.is_given(redis_name)
+        && CHANGES.iter().any(|change| command.is_given(change))
 }
 
-/// The folders of a service to which the other one can write.
+fn starts_server(command: &roles::Command) -> bool {
+    ["-server", "-sentinel"].iter().any(|suffix| is_redis_with(command.program(), suffix))
+}
+
+/// Whether `privileged` is set for a service that starts a shell or a shell script.
+fn runs_privileged_script(service: &Value) -> bool {
+    service["privileged"] == true
+        && command_line(service).first().is_some_and(|program| program.ends_with("sh"))
+}
+
+fn share_a_network(service: &Value, other: &Value) -> bool {
+    let keys: Vec<&str> = network_keys(service).collect();
+    network_keys(other).any(|key| keys.contains(&key))
+}
+
+/// Returns the mount points of `service` to which the `other` service can write.
 fn shared_folders<'s>(service: &'s Value, other: &Value) -> Vec<&'s str> {
-    let can_write = |source: &str| {
-        list(other, "/volumes")
-            .iter()
-            .any(|mount| mount["read_only"] != true && mount["source"] == source)
-    };
-    let mounts = list(service, "/volumes").iter().filter(|mount| can_write(text(mount, "/source")));
-    mounts.map(|mount| text(mount, "/target")).collect()
+    list(service, "/volumes")
+        .iter()
+        .filter(|mount| can_write_to(other, text(mount, "/source")))
+        .map(|mount| text(mount, "/target"))
+        .collect()
 }
 
-/// Whether a folder holds the data or the settings of a server.
+fn can_write_to(service: &Value, source: &str) -> bool {
+    list(service, "/volumes")
+        .iter()
+        .any(|mount| mount["read_only"] != true && mount["source"] == source)
+}
+
+/// Whether a folder holds the data or the config files of a server.
 fn holds_state(folder: &str, server: &Server) -> bool {
     let config = &server.config;
-    let files =
-        config.files.iter().chain(config.missing.iter().map(|(file, _)| file)).map(String::as_str);
-    let data = config.value("dir").filter(|dir| dir.starts_with('/')).unwrap_or("/data");
-    files.chain([data]).any(|path| Path::new(path).starts_with(folder))
+    let is_inside = |path: &str| Path::new(path).starts_with(folder);
+    let data_dir = config.value("dir").filter(|dir| dir.starts_with('/')).unwrap_or("/data");
+
+    config.files.iter().any(|file| is_inside(file))
+        || config.missing.iter().any(|(file, _)| is_inside(file))
+        || is_inside(data_dir)
 }
 
-/// The key of the record for a service that a server depends on.
-fn of_dependency(
+/// Returns the key to record because a server depends on the `other` service, or `None` if that
+/// does not matter. `dependency` is the entry in the `depends_on` of the server's `service`.
+fn key_for_dependency(
     service: &Value,
     server: &Server,
     other: &Value,
-    needs: &Value,
+    dependency: &Value,
 ) -> Option<&'static str> {
-    let must_complete = needs["condition"] == "service_completed_successfully";
+    let must_complete = requires_completion(dependency);
     let shared = shared_folders(service, other);
     if shared.is_empty() {
         return must_complete.then_some("depends_on-success");
     }
-    let is_server = |command: &roles::Command| {
-        ["-server", "-sentinel"].iter().any(|end| is_redis_with(command.program(), end))
-    };
-    let own = commands(other);
-    if !must_complete && (own.is_empty() || own.iter().any(is_server)) {
+
+    let other_commands = commands(other);
+    let may_prepare_files = !other_commands.is_empty() && !other_commands.iter().any(starts_server);
+    if !must_complete && !may_prepare_files {
         return None;
     }
+
     let may_write_state =
         shared.iter().any(|folder| holds_state(folder, server)) && !only_sets_owners(other);
     Some(if may_write_state { "depends_on-files" } else { "depends_on-start" })
 }
 
 impl Project {
-    /// Records what the run ignores of a Redis or Sentinel.
+    /// Records the ignored fields of a Redis or Sentinel.
     pub(super) fn record_ignored(&self, object: &mut Object, name: &str, server: &Server) {
         let services = &self.model["services"];
         let service = &services[name];
-        for row in RECORDED {
-            if let Some(value) = row.value(service) {
-                self.ignore(object, row.key, value);
+
+        for field in SERVER_FIELDS {
+            if let Some(value) = field.relevant_value(service) {
+                self.ignore(object, field.key, value);
             }
         }
-        for (other, needs) in map(service, "/depends_on") {
-            let other = &services[other];
-            if let Some(key) = of_dependency(service, server, other, needs) {
+
+        for (other_name, dependency) in map(service, "/depends_on") {
+            let other = &services[other_name];
+            if let Some(key) = key_for_dependency(service, server, other, dependency) {
                 self.ignore(object, key, &command_line(other).into());
             }
         }
-        if service["privileged"] == true
-            && command_line(service).first().is_some_and(|program| program.ends_with("sh"))
-        {
+
+        if runs_privileged_script(service) {
             self.ignore(object, "privileged-script", &Value::Null);
         }
-        if let Some((other, setup)) = map(services, "")
-            .iter()
-            .find(|(other, setup)| *other != name && changes_what_is_kept(setup, name))
-        {
-            self.ignore(object, SETUP, &command_line(setup).into());
-            object.places.insert(format!("{IGNORED}{SETUP}"), self.place(other, "", ""));
+
+        self.record_ignored_setup(object, name);
+        self.record_ignored_networks(object, service, server);
+    }
+
+    /// Records the first other service that changes the data of the Redis `name` at each `up`.
+    fn record_ignored_setup(&self, object: &mut Object, name: &str) {
+        for (other_name, other) in map(&self.model, "/services") {
+            if other_name != name && changes_data_at_start(other, name) {
+                self.ignore(object, SETUP, &command_line(other).into());
+                object.places.insert(format!("{IGNORED}{SETUP}"), self.place(other_name, "", ""));
+                return;
+            }
         }
+    }
+
+    fn record_ignored_networks(&self, object: &mut Object, service: &Value, server: &Server) {
         // Compose refuses this, unless it is given another file that declares the network.
-        if network_keys(service)
-            .any(|key| !["default", ""].contains(&key) && self.model["networks"].get(key).is_none())
-        {
+        let has_undeclared_network = network_keys(service).any(|key| {
+            !["default", ""].contains(&key) && self.model["networks"].get(key).is_none()
+        });
+        if has_undeclared_network {
             self.ignore(object, "networks-undeclared", &Value::Null);
         }
-        let is_apart = |master: &Value| {
-            network_keys(master).all(|key| network_keys(service).all(|own| own != key))
-        };
-        if server.configured_masters().filter_map(|host| services.get(host)).any(is_apart) {
+
+        let is_cut_off_from_master = server
+            .configured_masters()
+            .filter_map(|host| self.model["services"].get(host))
+            .any(|master| !share_a_network(service, master));
+        if is_cut_off_from_master {
             self.ignore(object, "networks", &service["networks"]);
         }
     }
 
-    /// Records what the run ignores of any other service.
+    /// Records the ignored fields of a service that is not a Redis or Sentinel.
     pub(super) fn record_ignored_in_application(&self, object: &mut Object) {
         let name = object.service_name().to_owned();
         let service = &self.model["services"][&name];
         // A container gets the capabilities of `cap_add` only together with a `cap_drop`.
         let has_capabilities =
             object.at(&format!("{CONTAINER}/securityContext/capabilities")).is_some();
-        let is_enforced = |row: &Ignored| row.key == "cap_add" && has_capabilities;
-        for row in
-            rows_of_application().filter(|row| row.value(service).is_some() && !is_enforced(row))
-        {
-            let place = self.place(&name, &field_of(row.key).replace('.', "/"), "");
-            object.places.insert(format!("{IGNORED_IN_APPLICATION}{}", row.key), place);
+
+        for field in all_application_fields() {
+            let is_enforced = field.key == "cap_add" && has_capabilities;
+            if field.relevant_value(service).is_some() && !is_enforced {
+                let place = self.place(&name, &field_path(field.key), "");
+                object.places.insert(format!("{IGNORED_IN_APPLICATION}{}", field.key), place);
+            }
         }
     }
 
-    /// Gives a service the record with this key.
+    /// Records that the field with this key is ignored, with a digest of `value`.
     pub(super) fn ignore(&self, object: &mut Object, key: &str, value: &Value) {
         let annotation = format!("{IGNORED}{key}");
-        annotate(object, &annotation, format!("{:.12x}", Sha256::digest(value.to_string())));
-        let place = self.place(object.service_name(), &field_of(key).replace('.', "/"), "");
+        let digest = format!("{:.12x}", Sha256::digest(value.to_string()));
+        annotate(object, &annotation, digest);
+
+        let place = self.place(object.service_name(), &field_path(key), "");
         object.places.insert(annotation, place);
     }
 }
 
 impl Object {
-    fn ignored_rows(&self) -> impl Iterator<Item = (&'static Ignored, &Place)> {
-        let rows = if self.is_of_compose() { RECORDED } else { &[] };
-        rows.iter()
-            .filter_map(|row| Some((row, self.places.get(&format!("{IGNORED}{}", row.key))?)))
-    }
+    /// Returns the ignored fields that were recorded for a Redis or Sentinel, with their locations.
+    fn recorded_server_fields(&self) -> Vec<(&'static IgnoredField, &Place)> {
+        if !self.is_of_compose() {
+            return Vec::new();
+        }
 
-    /// The records of a Compose service that is no Redis or Sentinel. Their effects are those on
-    /// the service itself.
-    pub(crate) fn ignored_fields_of_application(&self) -> Vec<Assumption> {
-        let mut records = Vec::new();
-        for row in rows_of_application().filter(|_| self.is_of_compose()) {
-            if let Some(place) = self.places.get(&format!("{IGNORED_IN_APPLICATION}{}", row.key)) {
-                records.push(row.record(
-                    format!("{} of {}", row.name(), self.service_name()),
-                    self,
-                    place,
-                ));
+        let mut recorded = Vec::new();
+        for field in SERVER_FIELDS {
+            if let Some(place) = self.places.get(&format!("{IGNORED}{}", field.key)) {
+                recorded.push((field, place));
             }
         }
-        records
+        recorded
     }
 
-    /// The records of a Redis or Sentinel of a Compose file.
+    /// Returns an assumption for each ignored field of a Compose service that is not a Redis or
+    /// Sentinel. Their effects are those on the service itself.
+    pub(crate) fn ignored_fields_of_application(&self) -> Vec<Assumption> {
+        if !self.is_of_compose() {
+            return Vec::new();
+        }
+
+        let mut assumptions = Vec::new();
+        for field in all_application_fields() {
+            let key = format!("{IGNORED_IN_APPLICATION}{}", field.key);
+            if let Some(place) = self.places.get(&key) {
+                let subject = format!("{} of {}", field.display_name(), self.service_name());
+                assumptions.push(field.assumption(subject, self, place));
+            }
+        }
+        assumptions
+    }
+
+    /// Returns an assumption for each ignored field of a Redis or Sentinel from a Compose file.
     pub(crate) fn ignored_fields(&self) -> Vec<Assumption> {
-        self.ignored_rows().map(|(row, place)| row.record(row.name(), self, place)).collect()
+        self.recorded_server_fields()
+            .into_iter()
+            .map(|(field, place)| field.assumption(field.display_name(), self, place))
+            .collect()
     }
 
-    /// The same as remarks of its manifest set.
+    /// Returns the ignored fields of a Redis or Sentinel as remarks for its manifest set.
     pub(super) fn remarks_on_ignored_fields(&self) -> Vec<(Place, String)> {
-        let text = |row: &Ignored| format!("{} of {} is ignored", row.name(), self.service_name());
-        let mut remarks: Vec<_> =
-            self.ignored_rows().map(|(row, place)| (place.clone(), text(row))).collect();
+        let mut remarks = Vec::new();
+        for (field, place) in self.recorded_server_fields() {
+            let message = format!("{} of {} is ignored", field.display_name(), self.service_name());
+            remarks.push((place.clone(), message));
+        }
         remarks.dedup();
         remarks
     }

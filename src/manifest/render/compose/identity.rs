@@ -1,8 +1,8 @@
-//! Records the names by which commands of Docker mean a service: its project, its files, its
-//! containers and its bind mounts.
+//! Records the names by which Docker commands refer to a service: its project, its Compose files,
+//! its container name, its bind mounts and its build sources.
 //!
-//! They are kept in `Object::places`, because a copy of the project in another folder must give
-//! equal objects.
+//! They are kept as keys of `Object::places` and not in the JSON, because a copy of the project in
+//! another folder must give equal objects. Each key is a prefix followed by the recorded value.
 
 use super::dockerfile::digest_of_options;
 use crate::manifest::{
@@ -24,6 +24,8 @@ const CONTEXT: &str = "/compose-context/";
 const DOCKERFILE: &str = "/compose-dockerfile/";
 const BUILD_OPTIONS: &str = "/compose-build-options/";
 
+/// Records these names in the object of each service. `services` is the project's top-level
+/// `services` mapping.
 pub(super) fn record(
     set: &mut ManifestSet,
     project: &str,
@@ -31,54 +33,53 @@ pub(super) fn record(
     files: &[PathBuf],
     services: &Value,
 ) {
-    for service in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
-        service.places.insert(format!("{PROJECT}{project}"), service.place.clone());
-        if let Some(name) = services[service.service_name()]["container_name"].as_str() {
-            service.places.insert(format!("{CONTAINER_NAME}{name}"), service.place.clone());
-        }
-        for bind in list(&services[service.service_name()], "/volumes")
-            .iter()
-            .filter(|volume| volume["type"] == "bind")
-        {
-            let source = normal(&folder.join(text(bind, "/source")));
-            service.places.insert(
-                format!("{BINDS}{}:{}", text(bind, "/target"), source.display()),
-                service.place.clone(),
-            );
-        }
-        if let Some(build) =
-            services[service.service_name()].get("build").filter(|build| !build.is_null())
-        {
-            let context = normal(&folder.join(text(build, "/context")));
-            let dockerfile =
-                normal(&context.join(build["dockerfile"].as_str().unwrap_or("Dockerfile")));
-            service.places.insert(format!("{CONTEXT}{}", context.display()), service.place.clone());
-            service
-                .places
-                .insert(format!("{DOCKERFILE}{}", dockerfile.display()), service.place.clone());
-            service.places.insert(
-                format!("{BUILD_OPTIONS}{}", digest_of_options(build)),
-                service.place.clone(),
-            );
-        }
-        for file in files.iter().filter_map(|file| file.file_name()) {
-            service.places.insert(format!("{FILES}{}", file.display()), service.place.clone());
+    for object in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
+        let service = &services[object.service_name()];
+        for key in identity_keys(service, project, folder, files) {
+            object.places.insert(key, object.place.clone());
         }
     }
 }
 
+/// Returns the keys to record for one service.
+fn identity_keys(service: &Value, project: &str, folder: &Path, files: &[PathBuf]) -> Vec<String> {
+    let mut keys = vec![format!("{PROJECT}{project}")];
+    if let Some(name) = service["container_name"].as_str() {
+        keys.push(format!("{CONTAINER_NAME}{name}"));
+    }
+
+    for bind in list(service, "/volumes").iter().filter(|volume| volume["type"] == "bind") {
+        let source = normal(&folder.join(text(bind, "/source")));
+        keys.push(format!("{BINDS}{}:{}", text(bind, "/target"), source.display()));
+    }
+
+    let build = &service["build"];
+    if !build.is_null() {
+        let context = normal(&folder.join(text(build, "/context")));
+        let dockerfile_name = build["dockerfile"].as_str().unwrap_or("Dockerfile");
+        let dockerfile = normal(&context.join(dockerfile_name));
+        keys.push(format!("{CONTEXT}{}", context.display()));
+        keys.push(format!("{DOCKERFILE}{}", dockerfile.display()));
+        keys.push(format!("{BUILD_OPTIONS}{}", digest_of_options(build)));
+    }
+
+    for file_name in files.iter().filter_map(|file| file.file_name()) {
+        keys.push(format!("{FILES}{}", file_name.display()));
+    }
+    keys
+}
+
 impl ManifestSet {
-    /// The folders of this machine in which the user's own Redis keeps its data. A scenario has a
-    /// volume in their place.
+    /// Returns the folders of this machine in which the user's own Redis keeps its data. A scenario
+    /// mounts a volume instead of them.
     pub(crate) fn bound_data_folders(&self) -> Vec<PathBuf> {
         let mut folders = Vec::new();
         for redis in Roles::of(self).redis {
             let Some(service) = self.get(&redis.server.id.workload) else { continue };
-            for (target, source) in service.recorded(BINDS).filter_map(|bind| bind.split_once(':'))
-            {
-                if Path::new(&redis.data.dir).starts_with(target)
-                    && Path::new(source).file_name().is_some()
-                {
+            let binds = service.recorded_values(BINDS).filter_map(|bind| bind.split_once(':'));
+            for (target, source) in binds {
+                let holds_data = Path::new(&redis.data.dir).starts_with(target);
+                if holds_data && Path::new(source).file_name().is_some() {
                     folders.push(PathBuf::from(source));
                 }
             }
@@ -88,47 +89,43 @@ impl ManifestSet {
 }
 
 impl Object {
-    /// The project of a Compose service.
+    /// Returns the name of the project that a Compose service belongs to.
     pub(crate) fn project_name(&self) -> Option<&str> {
-        self.recorded(PROJECT).next()
+        self.recorded_values(PROJECT).next()
     }
 
-    /// The names of that project's files.
+    /// Returns the names of the project's Compose files, without their folders.
     pub(crate) fn compose_files(&self) -> impl Iterator<Item = &Path> {
-        self.recorded(FILES).map(Path::new)
+        self.recorded_values(FILES).map(Path::new)
     }
 
-    /// What Docker calls the container of a Compose service that has this number.
+    /// Returns the name that Docker gives to the container with this number of a Compose service.
     pub(crate) fn container_name(&self, number: i64) -> String {
-        match self.recorded(CONTAINER_NAME).next() {
-            Some(name) => name.to_owned(),
-            None => format!(
-                "{}-{}-{number}",
-                self.project_name().unwrap_or_default(),
-                self.service_name()
-            ),
+        if let Some(name) = self.recorded_values(CONTAINER_NAME).next() {
+            return name.to_owned();
         }
+        let project = self.project_name().unwrap_or_default();
+        format!("{project}-{}-{number}", self.service_name())
     }
 
-    /// Whether a Compose service binds a file or folder of the host.
+    /// Whether a Compose service mounts a file or folder of the host.
     pub(crate) fn has_bind_mounts(&self) -> bool {
-        self.recorded(BINDS).next().is_some()
+        self.recorded_values(BINDS).next().is_some()
     }
 
-    /// The context and the Dockerfile of a Compose service that has `build`.
+    /// Returns the build context and the Dockerfile of a Compose service that has `build`.
     pub(crate) fn build_sources(&self) -> Option<(&Path, &Path)> {
-        Some((
-            Path::new(self.recorded(CONTEXT).next()?),
-            Path::new(self.recorded(DOCKERFILE).next()?),
-        ))
+        let context = self.recorded_values(CONTEXT).next()?;
+        let dockerfile = self.recorded_values(DOCKERFILE).next()?;
+        Some((Path::new(context), Path::new(dockerfile)))
     }
 
-    /// A hash of the arguments, the target and the other options of its `build`.
+    /// Returns a hash of the arguments, the target and the other options of the service's `build`.
     pub(crate) fn build_options(&self) -> Option<&str> {
-        self.recorded(BUILD_OPTIONS).next()
+        self.recorded_values(BUILD_OPTIONS).next()
     }
 
-    fn recorded(&self, prefix: &'static str) -> impl Iterator<Item = &str> {
+    fn recorded_values(&self, prefix: &'static str) -> impl Iterator<Item = &str> {
         self.places.keys().filter_map(move |key| key.strip_prefix(prefix))
     }
 }

@@ -1,5 +1,7 @@
-//! What Docker does with the container of a service, and no field of a pod can say. A target that
-//! is its own kubelet carries it out.
+//! Records how Docker starts, restarts and connects the container of a service.
+//!
+//! No field of a pod can express these settings, so they are stored next to the Deployment. A
+//! target that acts as its own kubelet enforces them.
 
 use super::{
     Project, Restart, VOLUME,
@@ -18,29 +20,30 @@ use crate::{
     },
 };
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The start of the key in `Object::places` that has the [`Life`] as JSON. Variants that differ
-/// only in it stay equal objects.
-const LIFE: &str = "/compose-life/";
-/// Has the [`Life`] as JSON where the places of an object are lost: in a file, a hash or a pod.
+/// The prefix of a key in `Object::places`, followed by the [`Life`] as JSON. Objects that differ
+/// only in this key are still equal.
+const LIFECYCLE_PREFIX: &str = "/compose-life/";
+/// The annotation that holds the [`Life`] as JSON where `Object::places` is lost: in a file, a hash
+/// or a pod.
 pub(crate) const LIFE_ANNOTATION: &str = "redis-conformance.io/compose-life";
 
 /// How the container of a service starts, stops and is reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Life {
     pub(crate) restart: Restart,
-    /// By the name of the other service.
+    /// The entries of `depends_on`, by the name of the other service.
     pub(crate) depends_on: BTreeMap<String, Dependency>,
     /// Folders that are empty at each start.
     pub(crate) tmpfs: Vec<String>,
-    /// The mount points of bound folders that are missing on the host. Docker creates those for
-    /// root.
+    /// The mount points of bind mounts whose folder is missing on the host. Docker creates such a
+    /// folder with root as its owner.
     pub(crate) root_folders: Vec<String>,
-    /// The mount points of named volumes whose data `down --volumes` leaves alone.
+    /// The mount points of named volumes whose data `down --volumes` does not remove.
     pub(crate) external_volumes: Vec<String>,
-    /// Swarm may spread the services over several machines.
+    /// Whether the file is for Swarm, which may spread the services over several machines.
     pub(crate) is_for_swarm: bool,
     pub(crate) wiring: Wiring,
 }
@@ -49,11 +52,11 @@ pub(crate) struct Life {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Dependency {
     pub(crate) condition: Condition,
-    /// `docker compose restart` of the other service restarts this one too.
+    /// Whether `docker compose restart` of the other service restarts this one too.
     pub(crate) restarts: bool,
 }
 
-/// What a service waits for in one that it depends on.
+/// The state that a dependency must reach before the dependent service starts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Condition {
     #[default]
@@ -63,7 +66,7 @@ pub(crate) enum Condition {
 }
 
 impl Dependency {
-    fn of(entry: &Value) -> Self {
+    fn from_entry(entry: &Value) -> Self {
         let condition = match text(entry, "/condition") {
             "service_healthy" => Condition::Healthy,
             "service_completed_successfully" => Condition::Completed,
@@ -74,76 +77,76 @@ impl Dependency {
 }
 
 impl Project {
-    /// Gives each service its [`Life`].
+    /// Stores the [`Life`] of each service in its object.
     pub(super) fn record_lives(&self, set: &mut ManifestSet, roles: &Roles, addresses: &Addresses) {
         for object in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
             let name = object.service_name();
             let service = &self.model["services"][name];
             let server = roles.servers().find(|server| server.id.workload == object.key());
-            let life = Life {
-                restart: self.restart_of(name, server),
-                depends_on: map(service, "/depends_on")
-                    .iter()
-                    .map(|(other, entry)| (other.clone(), Dependency::of(entry)))
-                    .collect(),
+
+            let depends_on = map(service, "/depends_on")
+                .iter()
+                .map(|(other, entry)| (other.clone(), Dependency::from_entry(entry)))
+                .collect();
+            let root_folders =
+                if server.is_some() { self.mounts_of_missing_folders(service) } else { Vec::new() };
+            let lifecycle = Life {
+                restart: self.effective_restart_policy(name, server),
+                depends_on,
                 tmpfs: storage::in_memory(&self.model, service),
-                root_folders: if server.is_some() {
-                    self.missing_folders(service)
-                } else {
-                    Vec::new()
-                },
-                external_volumes: self.external_volumes(service),
+                root_folders,
+                external_volumes: self.mounts_of_external_volumes(service),
                 is_for_swarm: self.is_for_swarm(&object.place.file),
                 wiring: addresses.wiring(name),
             };
-            object
-                .places
-                .insert(format!("{LIFE}{}", serde_json::json!(life)), object.place.clone());
+
+            let key = format!("{LIFECYCLE_PREFIX}{}", json!(lifecycle));
+            object.places.insert(key, object.place.clone());
         }
     }
 
-    fn restart_of(&self, name: &str, server: Option<&Server>) -> Restart {
+    /// `server` is `None` for a service that is not a Redis or Sentinel.
+    fn effective_restart_policy(&self, name: &str, server: Option<&Server>) -> Restart {
         let service = &self.model["services"][name];
-        // A server that daemonizes exits with 0 at its start. It is retried like any other that
-        // fails there.
-        if self.starts_after_reboot(name, service)
-            || server.is_some_and(|server| server.config.is_on("daemonize", false))
-        {
+        // A server that daemonizes exits with 0 at its start. It is retried like any other server
+        // that fails to start.
+        let daemonizes = server.is_some_and(|server| server.config.is_on("daemonize", false));
+        if self.starts_after_reboot(name, service) || daemonizes {
             return Restart::Always;
         }
         Restart::of(service)
     }
 
-    fn external_volumes(&self, service: &Value) -> Vec<String> {
+    /// Returns the mount points of the volumes that are `external` or backed by a `device`.
+    fn mounts_of_external_volumes(&self, service: &Value) -> Vec<String> {
         let mut targets = Vec::new();
         for mount in list(service, "/volumes") {
             let definition = &self.model["volumes"][text(mount, "/source")];
             let is_external = definition["external"] == true || definition["external"].is_object();
-            if is_external || !definition["driver_opts"]["device"].is_null() {
+            let has_device = !definition["driver_opts"]["device"].is_null();
+            if is_external || has_device {
                 targets.push(text(mount, "/target").to_owned());
             }
         }
         targets
     }
 
-    /// The mount points of a service's bound folders that the project lacks.
-    fn missing_folders(&self, service: &Value) -> Vec<String> {
-        // The run may start a service that opens such a folder before Docker would have created it.
-        let opens_folders = |other: &Value| {
-            format!("{}{}", other["entrypoint"], other["command"]).contains("chmod")
-        };
-        if map(&self.model, "/services").values().any(opens_folders) {
+    /// Returns the mount points of the bind mounts whose folder is missing from the project.
+    fn mounts_of_missing_folders(&self, service: &Value) -> Vec<String> {
+        // The run may start a service that makes such a folder writable before Docker would have
+        // created it.
+        if map(&self.model, "/services").values().any(runs_chmod) {
             return Vec::new();
         }
 
         let mut targets = Vec::new();
         for bind in list(service, "/volumes").iter().filter(|mount| mount["type"] == "bind") {
             let source = text(bind, "/source");
-            // A folder outside the project is one of the server, and its owner is unknown.
-            let is_in_project = !source.starts_with(['/', '~'])
-                && self.path(source).starts_with(&self.folder)
-                && !source.starts_with("..");
-            if is_in_project && !self.path(source).under(self.trust.root()).exists() {
+            let path = self.path(source);
+            // A folder outside the project belongs to the production host. Its owner is unknown.
+            let is_outside = source.starts_with(['/', '~']) || source.starts_with("..");
+            let is_in_project = !is_outside && path.starts_with(&self.folder);
+            if is_in_project && !path.under(self.trust.root()).exists() {
                 targets.push(text(bind, "/target").to_owned());
             }
         }
@@ -151,43 +154,56 @@ impl Project {
     }
 }
 
+fn runs_chmod(service: &Value) -> bool {
+    format!("{}{}", service["entrypoint"], service["command"]).contains("chmod")
+}
+
 impl ManifestSet {
-    /// A copy whose YAML and hashes include the life of each service.
+    /// Returns a copy that has the lifecycle of each service in an annotation, so that its YAML and
+    /// its hashes include it.
     pub(crate) fn with_annotated_lives(&self) -> Self {
         let mut set = self.clone();
         for object in &mut set.objects {
-            let Some(life) = object.life() else { continue };
+            let Some(lifecycle) = object.life() else { continue };
             object.json["metadata"]["annotations"][LIFE_ANNOTATION] =
-                serde_json::json!(life).to_string().into();
+                json!(lifecycle).to_string().into();
         }
         set
     }
 }
 
 impl Object {
-    /// `None` unless it is the Deployment of a Compose service.
+    /// Returns the lifecycle settings, or `None` if this is not the Deployment of a Compose
+    /// service.
     pub(crate) fn life(&self) -> Option<Life> {
         if self.kind() != "Deployment" {
             return None;
         }
-        let in_places = self.places.keys().find_map(|key| key.strip_prefix(LIFE));
-        serde_json::from_str(in_places.or_else(|| self.annotation(LIFE_ANNOTATION))?).ok()
+        let in_places = self.places.keys().find_map(|key| key.strip_prefix(LIFECYCLE_PREFIX));
+        let serialized = in_places.or_else(|| self.annotation(LIFE_ANNOTATION))?;
+        serde_json::from_str(serialized).ok()
     }
 
-    /// What Docker calls the named volume that this claim stands for.
+    /// Returns the name of the Docker volume that this claim stands for.
     pub(crate) fn docker_volume(&self) -> Option<&str> {
+        // The annotation reads `volume NAME`, followed by driver options after commas.
         self.annotation(VOLUME)?.strip_prefix("volume ")?.split(',').next()
     }
 
-    /// The records for a service on a cluster, whose kubelet gives a container new files at each
-    /// start.
+    /// Returns the assumptions for running a service on a cluster, where the kubelet gives a
+    /// container a fresh file system at each start.
+    ///
+    /// The first applies to a pass, with the effect `on_pass`. The second applies to a failure that
+    /// is about a missing file.
     pub(crate) fn files_lost_on_cluster(&self, on_pass: Effect) -> [Assumption; 2] {
         let files = format!("the files of {}", self.subject());
-        let text = format!(
+        let message = format!(
             "on a cluster a restart keeps only the volumes, and Docker also keeps {files}; use \
              the target local or docker"
         );
-        let of_pass = Assumption::new(Kind::LostFiles, on_pass, &files, &text);
-        [of_pass, Assumption::hindering(Kind::LostFiles, files, text).about(Topic::MissingFile)]
+        let for_pass = Assumption::new(Kind::LostFiles, on_pass, &files, &message);
+        let for_failure =
+            Assumption::hindering(Kind::LostFiles, files, message).about(Topic::MissingFile);
+        [for_pass, for_failure]
     }
 }

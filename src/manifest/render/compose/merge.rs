@@ -1,54 +1,78 @@
-//! Merges Compose files and services whose fields are in their long forms.
+//! Merges Compose files and services. Their fields must already be in their long forms.
+//!
+//! The `upper` value overrides the `lower` one: it comes from a later file, or from a service that
+//! extends another. The YAML tags `!reset` and `!override` discard the lower value of a field.
 
 use serde_json::{Map, Value};
 use std::collections::HashMap;
 
-/// Takes the tags `!reset` and `!override` out of a document. Returns a tree of its keys, with
-/// `true` at each field that had one.
+/// Removes the tags `!reset` and `!override` from a document, and the fields with `!reset`.
+///
+/// Returns a tree of the document's keys, with `true` at each field that had a tag, or null if no
+/// field had one.
 pub(super) fn take_tags(value: &mut Value) -> Value {
     if let Some(inner) = value.get_mut("!override") {
         *value = inner.take();
         take_tags(value);
         return true.into();
     }
-    let mut tags = Map::new();
+
     match value {
-        Value::Object(fields) => fields.retain(|key, field| {
-            let is_reset = field.get("!reset").is_some();
-            let below = if is_reset { true.into() } else { take_tags(field) };
-            tags.extend((!below.is_null()).then(|| (key.clone(), below)));
-            !is_reset
-        }),
+        Value::Object(fields) => take_tags_of_fields(fields),
         Value::Array(items) => {
-            items.retain(|item| item.get("!reset").is_none());
-            items.iter_mut().for_each(|item| drop(take_tags(item)));
+            items.retain(|item| !has_reset_tag(item));
+            for item in items {
+                take_tags(item);
+            }
+            Value::Null
         }
-        _ => {}
+        _ => Value::Null,
     }
+}
+
+fn take_tags_of_fields(fields: &mut Map<String, Value>) -> Value {
+    let mut tags = Map::new();
+    fields.retain(|key, field| {
+        if has_reset_tag(field) {
+            tags.insert(key.clone(), true.into());
+            return false;
+        }
+
+        let nested_tags = take_tags(field);
+        if !nested_tags.is_null() {
+            tags.insert(key.clone(), nested_tags);
+        }
+        true
+    });
     if tags.is_empty() { Value::Null } else { tags.into() }
 }
 
-/// Removes the fields that an upper document has tagged.
-pub(super) fn reset(lower: &mut Value, tags: &Value) {
-    if let Some(fields) = lower.as_object_mut().filter(|_| tags.is_object()) {
-        fields.retain(|key, field| {
-            reset(field, &tags[key]);
-            tags[key] != true
-        });
-    }
+fn has_reset_tag(value: &Value) -> bool {
+    value.get("!reset").is_some()
 }
 
-/// Lays `upper` over `lower`. `path` has their keys from the top of the document.
+/// Removes the fields that the upper document has tagged. `tags` is the result of [`take_tags`].
+pub(super) fn reset(lower: &mut Value, tags: &Value) {
+    if !tags.is_object() {
+        return;
+    }
+    let Some(fields) = lower.as_object_mut() else { return };
+    fields.retain(|key, field| {
+        reset(field, &tags[key]);
+        tags[key] != true
+    });
+}
+
+/// Merges `upper` into `lower`. `path` holds the keys that lead to both from the top of the
+/// document.
 pub(super) fn merge(path: &[&str], lower: &mut Value, upper: Value) {
-    let field = if let ["services", _, field @ ..] = path { field } else { &[] };
+    let service_field = if let ["services", _, field @ ..] = path { field } else { &[] };
+    if is_replaced_whole(service_field) {
+        *lower = upper;
+        return;
+    }
+
     match upper {
-        _ if matches!(
-            field,
-            [.., "command" | "entrypoint"] | ["healthcheck", "test"] | ["environment", _]
-        ) =>
-        {
-            *lower = upper;
-        }
         Value::Null => {}
         Value::Object(upper) => {
             if !lower.is_object() {
@@ -60,17 +84,27 @@ pub(super) fn merge(path: &[&str], lower: &mut Value, upper: Value) {
         }
         Value::Array(upper) => {
             let earlier = lower.as_array_mut().map(std::mem::take).unwrap_or_default();
-            *lower = unique(field, earlier.into_iter().chain(upper)).into();
+            *lower = deduplicate(service_field, earlier.into_iter().chain(upper)).into();
         }
         scalar => *lower = scalar,
     }
 }
 
-/// A later entry takes the position of an equal one. Mounts are equal if their targets are.
-fn unique(field: &[&str], entries: impl Iterator<Item = Value>) -> Vec<Value> {
-    let (mut kept, mut positions) = (Vec::new(), HashMap::new());
+/// Whether the upper value replaces this field of a service, even if it is a list or null.
+fn is_replaced_whole(service_field: &[&str]) -> bool {
+    matches!(
+        service_field,
+        [.., "command" | "entrypoint"] | ["healthcheck", "test"] | ["environment", _]
+    )
+}
+
+/// Removes duplicates from a list: a later entry takes the position of an equal earlier one. Mounts
+/// are equal if their targets are, and env files if their paths are.
+fn deduplicate(service_field: &[&str], entries: impl Iterator<Item = Value>) -> Vec<Value> {
+    let mut kept = Vec::new();
+    let mut positions = HashMap::new();
     for entry in entries {
-        let identity = match field {
+        let identity = match service_field {
             ["volumes" | "configs" | "secrets"] => &entry["target"],
             ["env_file"] => &entry["path"],
             _ => &entry,

@@ -1,4 +1,6 @@
-//! Finds the volume that a service mounts for its data while Redis writes elsewhere.
+//! Finds a misplaced volume: one that a service mounts for its data while Redis writes elsewhere.
+//!
+//! The volume gets a special name in the pod, so that reports and fixes can refer to it.
 
 use super::{Project, service::POD, storage::MOUNTS, unset::Usage, written::File};
 use crate::{
@@ -15,9 +17,9 @@ use crate::{
 use serde_json::Value;
 use std::path::Path;
 
-/// The name of such a volume in the pod.
+/// The name of a misplaced volume in the pod.
 pub(crate) const MISPLACED_VOLUME: &str = "meant-for-data";
-/// The settings that give a mount another purpose.
+/// Redis settings that name a file. A mount that holds such a file is not meant for the data.
 const FILE_SETTINGS: [&str; 7] = [
     "unixsocket",
     "logfile",
@@ -28,97 +30,135 @@ const FILE_SETTINGS: [&str; 7] = [
     "loadmodule",
 ];
 
-fn words(name: &str) -> impl Iterator<Item = &str> {
-    name.split(['-', '.', '_', '/'])
-}
-
 impl Project {
-    /// Names that volume, for a Redis whose data directory the file does not mount.
+    /// Renames the misplaced volume, if there is one, to [`MISPLACED_VOLUME`]. Call this for a
+    /// Redis whose data directory is not on a mount.
     pub(super) fn mark_misplaced_volume(&self, deployment: &mut Object, redis: &Redis) {
         let name = deployment.service_name();
-        let claim_at = |target: &Value| {
-            let (mount_at, mount) =
-                deployment.items_at(MOUNTS).find(|(_, mount)| mount["mountPath"] == *target)?;
-            let is_its_claim = |volume: &Value| {
-                volume["name"] == mount["name"] && volume["persistentVolumeClaim"].is_object()
-            };
-            deployment
-                .items_at(&format!("{POD}/volumes"))
-                .find(|(_, volume)| is_its_claim(volume))
-                .map(|(at, _)| [mount_at, at])
-        };
-        let may_be_dir = |usage: &Usage| {
-            ["command", "entrypoint"].contains(&&*usage.field)
-                && usage.option().is_none_or(|option| option == "dir")
-        };
-        let is_known =
-            redis.unknown_dir.is_none() && !self.unset_in(name).any(|(_, usage)| may_be_dir(usage));
-        let mounts = list(&self.model["services"][name], "/volumes").iter().filter(|_| is_known);
-        let found = mounts
+        let data_dir_is_unknown = redis.unknown_dir.is_some()
+            || self.unset_in(name).any(|(_, usage)| may_set_data_dir(usage));
+        if data_dir_is_unknown {
+            return;
+        }
+
+        let misplaced = list(&self.model["services"][name], "/volumes")
+            .iter()
             .filter(|mount| self.is_meant_for_data(name, mount, redis))
-            .find_map(|mount| claim_at(&mount["target"]));
-        for at in found.into_iter().flatten() {
+            .find_map(|mount| pointers_to_claim(deployment, &mount["target"]));
+        let Some(pointers) = misplaced else { return };
+        for at in pointers {
             pointer::set(&mut deployment.json, &format!("{at}/name"), MISPLACED_VOLUME.into());
         }
     }
 
-    /// A named volume is, unless something shows another purpose. A folder of the host must also
-    /// look like a data directory.
+    /// Whether a mount of the service `name` appears to be meant for the data of Redis.
+    ///
+    /// A named volume counts unless something shows another purpose. A folder of the host, or a
+    /// volume that another service mounts too, must also look like a data directory.
     fn is_meant_for_data(&self, name: &str, mount: &Value, redis: &Redis) -> bool {
-        let (service, source, target) =
-            (&self.model["services"][name], text(mount, "/source"), text(mount, "/target"));
-        let looks_like_data = words(target)
-            .last()
-            .is_some_and(|word| ["data", "db"].contains(&word) || products::is_redis(word));
-        let is_for_others =
-            |word: &str| Volume::OTHER_FILES.contains(&word) && words(name).all(|own| own != word);
-        let mut files = FILE_SETTINGS
+        let service = &self.model["services"][name];
+        let source = text(mount, "/source");
+        let target = text(mount, "/target");
+
+        let has_other_purpose = is_used_for_other_files(target, service, redis)
+            || is_named_for_other_files(source, name)
+            || is_named_for_other_files(target, name);
+        if mount["read_only"] == true || has_other_purpose {
+            return false;
+        }
+
+        if looks_like_data_dir(target) {
+            return true;
+        }
+        mount["type"] == "volume" && !self.is_mounted_by_other_service(source, name)
+    }
+
+    fn is_mounted_by_other_service(&self, source: &str, name: &str) -> bool {
+        map(&self.model, "/services")
             .iter()
-            .flat_map(|setting| redis.server.config.settings(setting))
-            .flat_map(|setting| &setting.values);
-        let is_used = files.any(|file| Path::new(&redis.data.dir).join(file).starts_with(target))
-            || target
-                .ends_with(redis.server.config.value("appenddirname").unwrap_or("appendonlydir"))
-            || ["command", "entrypoint"]
-                .iter()
-                .any(|field| service[field].to_string().contains(&format!("{target}/")));
-        let others = map(&self.model, "/services").iter().filter(|(other, _)| *other != name);
-        let is_shared = || {
-            others
-                .flat_map(|(_, other)| list(other, "/volumes"))
-                .any(|other| other["source"] == source)
-        };
-        mount["read_only"] != true
-            && !is_used
-            && !words(source).chain(words(target)).any(is_for_others)
-            && (looks_like_data || mount["type"] == "volume" && !is_shared())
+            .filter(|(other_name, _)| *other_name != name)
+            .flat_map(|(_, other)| list(other, "/volumes"))
+            .any(|mount| mount["source"] == source)
     }
 }
 
+/// Whether an unset variable that is used in this way may decide the `dir` of Redis.
+fn may_set_data_dir(usage: &Usage) -> bool {
+    let is_in_command = ["command", "entrypoint"].contains(&usage.field.as_str());
+    is_in_command && usage.option().is_none_or(|option| option == "dir")
+}
+
+/// Returns the JSON pointers to the mount at `target` and to its volume, or `None` if no claim is
+/// mounted there.
+fn pointers_to_claim(deployment: &Object, target: &Value) -> Option<[String; 2]> {
+    let (mount_at, mount) =
+        deployment.items_at(MOUNTS).find(|(_, mount)| mount["mountPath"] == *target)?;
+    let (volume_at, _) = deployment.items_at(&format!("{POD}/volumes")).find(|(_, volume)| {
+        volume["name"] == mount["name"] && volume["persistentVolumeClaim"].is_object()
+    })?;
+    Some([mount_at, volume_at])
+}
+
+/// Whether the settings or the command of Redis refer to the folder `target`.
+fn is_used_for_other_files(target: &str, service: &Value, redis: &Redis) -> bool {
+    let config = &redis.server.config;
+    let holds_configured_file = FILE_SETTINGS
+        .iter()
+        .flat_map(|setting| config.settings(setting))
+        .flat_map(|setting| &setting.values)
+        .any(|file| Path::new(&redis.data.dir).join(file).starts_with(target));
+    let is_aof_folder = target.ends_with(config.value("appenddirname").unwrap_or("appendonlydir"));
+    let is_in_command = ["command", "entrypoint"]
+        .iter()
+        .any(|field| service[field].to_string().contains(&format!("{target}/")));
+
+    holds_configured_file || is_aof_folder || is_in_command
+}
+
+/// Whether a word in a path or volume name suggests files other than data. The words of the
+/// service's own name do not count.
+fn is_named_for_other_files(path: &str, service_name: &str) -> bool {
+    words(path)
+        .filter(|word| Volume::OTHER_FILES.contains(word))
+        .any(|word| words(service_name).all(|service_word| service_word != word))
+}
+
+fn looks_like_data_dir(path: &str) -> bool {
+    let Some(last_word) = words(path).last() else { return false };
+    ["data", "db"].contains(&last_word) || products::is_redis(last_word)
+}
+
+fn words(name: &str) -> impl Iterator<Item = &str> {
+    name.split(['-', '.', '_', '/'])
+}
+
 impl Object {
-    /// Where a Compose service mounts the volume for its data, if Redis writes elsewhere: the path
-    /// in the container, and the line.
+    /// Returns the path in the container and the source line of a Compose service's misplaced
+    /// volume, if it has one.
     pub(crate) fn misplaced_volume(&self) -> Option<(&str, Place)> {
         let (at, mount) =
             self.items_at(MOUNTS).find(|(_, mount)| mount["name"] == MISPLACED_VOLUME)?;
         Some((text(mount, "/mountPath"), self.place_of(&at)))
     }
 
-    /// The edit that mounts it at this path instead.
+    /// Returns the edit of the Compose file that mounts the misplaced volume at `path` instead.
     pub(super) fn move_misplaced_volume(&self, path: &str, root: &Root) -> Option<Edit> {
-        let (old, place) = self.misplaced_volume()?;
-        let (file, mounts) = (
-            File::read(&place.file, root).ok()?,
-            pointer::join("/services", self.service_name()) + "/volumes",
-        );
-        file.documents.iter().find_map(|document| {
-            let (at, entry) =
-                document.items_at(&mounts).find(|(at, _)| document.place_of(at) == place)?;
-            let Some(short) = entry.as_str() else {
+        let (old_path, place) = self.misplaced_volume()?;
+        let file = File::read(&place.file, root).ok()?;
+        let mounts_at = pointer::join("/services", self.service_name()) + "/volumes";
+
+        for document in &file.documents {
+            let mut entries = document.items_at(&mounts_at);
+            let Some((at, entry)) = entries.find(|(at, _)| document.place_of(at) == place) else {
+                continue;
+            };
+            let Some(short_form) = entry.as_str() else {
                 return Some(Edit::set(document, &format!("{at}/target"), path));
             };
-            let (source, options) = short.rsplit_once(&format!(":{old}"))?;
-            Some(Edit::set(document, &at, format!("{source}:{path}{options}")))
-        })
+            if let Some((source, options)) = short_form.rsplit_once(&format!(":{old_path}")) {
+                return Some(Edit::set(document, &at, format!("{source}:{path}{options}")));
+            }
+        }
+        None
     }
 }

@@ -1,13 +1,19 @@
 //! Docker Compose files as manifest sets: each service becomes a Deployment, and a Service under
 //! its name. It runs no container.
+//!
+//! [`load`] first resolves the files into one model, as `docker compose config` does, and then
+//! converts the services. Facts that no Kubernetes field can express are stored in annotations, or
+//! under special keys of `Object::places`.
 
 mod addresses;
 mod application;
 mod built;
 mod canonical;
 mod command;
+mod data_volumes;
 mod development;
 mod dns;
+mod docker_host;
 mod dockerfile;
 mod env_file;
 mod environment;
@@ -18,6 +24,7 @@ mod merge;
 mod misplaced;
 mod names;
 mod network;
+mod obstacles;
 mod paths;
 mod port;
 mod resolve;
@@ -35,7 +42,8 @@ mod words;
 mod written;
 
 use self::{
-    port::Port,
+    addresses::Addresses,
+    port::{Port, port_entries},
     resolve::{Resolved, resolve},
     service::Pod,
     unread::Unread,
@@ -54,12 +62,12 @@ use crate::{
         object::{
             files,
             image::is_name_of_a_server,
-            json::{list, map, text},
+            json::{has, list, map, text},
             pointer,
         },
         redis::{
             concern::{is_password, is_redis_service},
-            roles::{Redis, Server, Volume},
+            roles::Server,
         },
         roles::Listener,
     },
@@ -67,6 +75,12 @@ use crate::{
 pub(crate) use addresses::{HOST_GATEWAY, HOST_NAME};
 pub(crate) use application::Restart;
 pub(crate) use built::BuiltImage;
+#[cfg(target_os = "linux")]
+pub(crate) use data_volumes::directory_of_image;
+pub(crate) use data_volumes::{
+    CONTAINER_LAYER, has_owner_of_image, keep_anonymous_volumes, prepares_volume,
+    with_image_volumes,
+};
 pub(crate) use development::{Development, is_for_development};
 pub(crate) use dns::is_loopback;
 pub(in crate::manifest) use dns::{Dns, Lookup};
@@ -83,26 +97,26 @@ pub(crate) use resolve::project_name;
 use serde_json::{Value, json};
 use std::{
     borrow::Cow,
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     path::{Path, PathBuf},
-};
-#[cfg(target_os = "linux")]
-pub(crate) use storage::directory_of_image;
-pub(crate) use storage::{
-    CONTAINER_LAYER, has_owner_of_image, keep_anonymous_volumes, prepares_volume,
-    with_image_volumes,
 };
 pub(crate) use volume_names::with_claim_names_of;
 pub(crate) use words::in_compose_words;
 
-/// The label by which Docker Compose marks what belongs to a service; its value is the service's
-/// name.
+/// The label by which Docker Compose marks the resources of a service. Its value is the name of the
+/// service.
 pub(crate) const SERVICE: &str = "com.docker.compose.service";
-/// The annotation of a ConfigMap that holds a bound file or folder, with its path in the project.
+/// The annotation of a ConfigMap that holds a bind-mounted file or folder. Its value is the path in
+/// the project.
 pub(crate) const BOUND_PATH: &str = "redis-conformance.io/bound-path";
+/// The annotation of a claim that says which volume or folder of the host it stands for.
+pub(crate) const VOLUME: &str = "redis-conformance.io/compose-volume";
+/// The annotation of a Redis that is built from a Dockerfile. Its value is a hash of the inputs of
+/// the build.
+pub(crate) const BUILD: &str = "redis-conformance.io/compose-build";
 
-/// The annotation of a service that cannot run here, with the reason. Its place is under the same
-/// key.
+/// The annotation with the reason why a service cannot run here. `Object::places` has the location
+/// under the same key.
 const OBSTACLE: &str = "redis-conformance.io/obstacle";
 /// The annotation with the settings that unset variables decide: `maxmemory=LIMIT,timeout=IDLE`.
 const UNSET_SETTINGS: &str = "redis-conformance.io/unset-settings";
@@ -112,38 +126,45 @@ const UNSET_VARIABLES: &str = "redis-conformance.io/unset-variables";
 /// The key in `Object::places` of a Redis that Docker does not start after a reboot. No field of
 /// the Deployment stands for it.
 const NO_RESTART: &str = "/restart";
-/// The same for a Redis whose port other machines reach.
+/// The key of a Redis whose port other machines can reach.
 const OPEN_PORT: &str = "/open-port";
-/// A port follows.
+/// The prefix of the key of a Redis, Sentinel or proxy that other machines can reach. The port
+/// follows.
 const OPEN_LISTENER: &str = "/open-listener/";
-/// The start of the keys of the env files that fill in a Redis's project.
+/// The prefix of the keys of the env files of a Redis's project. An index follows.
 const ENV_FILES: &str = "/env-files/";
 
-/// Places and what is to be said of them.
+const REDIS_PORT: u16 = 6379;
+
+/// Messages for the user, each with the location that it is about.
 type Remarks = Vec<(Place, String)>;
 
-/// What Docker Compose would run, with what is needed to read it.
+/// A resolved Compose project: the model that Docker Compose would run, and where it comes from.
 struct Project {
     trust: Trust,
-    /// The services, volumes, configurations and secrets, variables resolved.
+    /// The services, volumes, networks, configs and secrets, with all variables filled in.
     model: Value,
+    /// The source files, for finding the location of a field.
     written: Written,
-    /// Where relative paths begin.
+    /// The folder that relative paths start from.
     folder: PathBuf,
-    /// A variable or a file gives the `name` of the model. Otherwise it is a guess: a checkout's
-    /// folder may have any name.
+    /// Whether a variable or a file sets the `name` of the model. Otherwise the name is a guess,
+    /// because the folder of a checkout may have any name.
     is_named: bool,
-    /// The env files that fill in the Compose files, whether they exist or not.
+    /// The env files that provide variables for the Compose files, whether they exist or not.
     env_files: Vec<PathBuf>,
-    /// The variables of Redis services that got a stand-in, each with where it is used.
+    /// The unset variables of Redis services that got a stand-in value, each with its uses.
     unset: BTreeMap<String, Vec<Usage>>,
-    /// By service: its variables whose values lack an unset one.
+    /// For each service, its environment variables whose values refer to an unset variable.
     incomplete: BTreeMap<String, Vec<String>>,
+    /// The services and included projects that cannot be read completely.
     unread: Vec<Unread>,
 }
 
-/// The set of a project's files, and the services that may be a Redis and cannot run; `None` if the
-/// files have no services. A service without an image gets the one that `images` has for its port.
+/// Loads the files of a project. Returns its manifest set, and the services that may be a Redis but
+/// cannot run. Returns `None` if the files have no services.
+///
+/// A service without an image gets the image that `images` has for one of its ports.
 pub(crate) fn load(
     files: &[PathBuf],
     images: &BTreeMap<u16, String>,
@@ -155,22 +176,10 @@ pub(crate) fn load(
     if !project.model["services"].is_object() && project.unread.is_empty() {
         return Ok(None);
     }
+
     let unread = project.set_aside_unread(&mut remarks);
-    for (name, service) in canonical::entries_mut(&mut project.model, "services")
-        .filter(|(_, service)| service["image"].is_null())
-    {
-        if let Some(image) = list(service, "/ports")
-            .iter()
-            .flat_map(Port::all)
-            .find_map(|port| images.get(&port.target))
-        {
-            service["image"] = json!(image);
-            let words = format!(
-                "{name} is not built: it runs {image}, which the manifests have for its port"
-            );
-            remarks.push((project.written.place(&format!("/services/{name}/build"), ""), words));
-        }
-    }
+    project.choose_images_by_port(images, &mut remarks);
+
     let services = project.model["services"].clone();
     let name = text(&project.model, "/name").to_owned();
     let (mut set, untested) = project.into_set(remarks)?;
@@ -179,14 +188,13 @@ pub(crate) fn load(
     Ok(Some((set, [unread, untested].concat())))
 }
 
-/// The annotation of a claim that says which volume or folder of the host it is.
-pub(crate) const VOLUME: &str = "redis-conformance.io/compose-volume";
-/// The annotation of a Redis that is built from a Dockerfile, with a hash of what goes into the
-/// image.
-pub(crate) const BUILD: &str = "redis-conformance.io/compose-build";
-
 fn annotate(object: &mut Object, key: &str, value: String) {
     pointer::set(&mut object.json, &pointer::join("/metadata/annotations", key), value.into());
+}
+
+/// Whether a service is a Redis, or mentions Redis in its variables.
+fn is_redis_or_client(name: &str, service: &Value) -> bool {
+    is_redis_service(name, service) || products::mentions_redis(&service["environment"].to_string())
 }
 
 impl Project {
@@ -204,78 +212,144 @@ impl Project {
         }
     }
 
-    /// A path of the model, as it is from the current folder.
+    /// Converts a path of the model into one that is valid from the current folder.
     fn path(&self, path: &str) -> PathBuf {
-        Some(files::normal(&self.folder.join(path)))
-            .filter(|path| !path.as_os_str().is_empty())
-            .unwrap_or_else(|| ".".into())
+        let path = files::normal(&self.folder.join(path));
+        if path.as_os_str().is_empty() { ".".into() } else { path }
     }
 
-    fn place(&self, service: &str, field: &str, holding: &str) -> Place {
-        self.written.place(&format!("{}/{field}", pointer::join("/services", service)), holding)
+    /// Returns the location of a field of a service, or of the service itself if `field` is empty.
+    /// If `entry` is not empty, returns the location of the field's entry with that key or text.
+    fn place(&self, service: &str, field: &str, entry: &str) -> Place {
+        self.written.place(&format!("{}/{field}", pointer::join("/services", service)), entry)
     }
 
-    /// Refuses what Docker Compose refuses in a service.
-    fn check(&self, name: &str, service: &Value) -> Result<(), ManifestError> {
-        let is_whole = self.unread.is_empty()
-            && !self
-                .unset_in(name)
-                .any(|(_, usage)| ["volumes", "depends_on"].contains(&&*usage.field));
-        let is_needed = |(other, needs): &(&String, &Value)| {
-            self.model["services"].get(other).is_none() && needs["required"] != false
-        };
-        if let Some(place) = self.written.files.iter().find_map(|file| file.repeated_key.clone()) {
-            let words = "this key is defined twice, which Docker Compose refuses: merge the two, \
-                         or remove one"
-                .to_owned();
-            return Err(ManifestError::NotYaml { place, words });
+    /// Gives each service without an image the image that `images` has for one of its ports.
+    fn choose_images_by_port(&mut self, images: &BTreeMap<u16, String>, remarks: &mut Remarks) {
+        for (name, service) in canonical::entries_mut(&mut self.model, "services") {
+            if has(service, "/image") {
+                continue;
+            }
+            let image = list(service, "/ports")
+                .iter()
+                .flat_map(Port::all)
+                .find_map(|port| images.get(&port.target));
+            let Some(image) = image else { continue };
+
+            service["image"] = json!(image);
+            let message = format!(
+                "{name} is not built: it runs {image}, which the manifests have for its port"
+            );
+            remarks.push((self.written.place(&format!("/services/{name}/build"), ""), message));
         }
-        let (place, words) = if let Some((other, _)) =
-            map(service, "/depends_on").iter().find(is_needed).filter(|_| is_whole)
-        {
-            (
-                self.place(name, "depends_on", other),
-                format!(
-                    "{name} depends on {other}, and there is no such service: add it or correct \
-                     the name"
-                ),
-            )
-        } else if let Some(field) = map(service, "").keys().find(|field| !fields::is_field(field)) {
-            (
-                self.place(name, field, ""),
-                format!("Docker Compose knows no field `{field}`: correct the name"),
-            )
-        } else if let Some(volume) = storage::named_volumes(service)
-            .find(|volume| is_whole && self.model["volumes"].get(volume).is_none())
-        {
-            (
-                self.place(name, "volumes", &volume),
-                format!(
-                    "{name} mounts the volume {volume}, which is not declared: add it to the \
-                     top-level `volumes`"
-                ),
-            )
-        } else {
-            return Ok(());
-        };
-        Err(ManifestError::Compose { place, words })
     }
 
-    /// A service without a known image: untested if it may be a Redis, otherwise a remark.
+    /// Converts the project. Returns its manifest set, and the services that may be a Redis but
+    /// cannot run.
+    fn into_set(mut self, remarks: Remarks) -> Result<(ManifestSet, Vec<Untested>), ManifestError> {
+        let mut set = ManifestSet { remarks, ..ManifestSet::default() };
+        let untested = self.add_services(&mut set);
+        set.settle();
+
+        let roles = Roles::of(&set);
+        let addresses = self.addresses(&set, &roles);
+        if let Some(variable) = addresses.host_variable() {
+            self.unset.remove(variable);
+        }
+        self.record_lives(&mut set, &roles, &addresses);
+
+        for server in roles.servers() {
+            self.complete_server(&mut set, server, &roles, &addresses)?;
+        }
+        self.require_sentinels(&mut set, &roles);
+        self.complete_applications(&mut set, &roles);
+
+        let servers: Vec<&Server> = roles.servers().collect();
+        let listeners = Listener::with_gateways(&Index::of(&set), &servers);
+        for listener in &listeners {
+            self.mark_open_listener(&mut set, listener);
+        }
+
+        for redis in &roles.redis {
+            self.apply_host_behavior(&mut set, redis);
+            if let Some(claim) = data_volumes::claim_for_mixed_folder(&mut set, redis) {
+                set.objects.push(claim);
+                set.settle();
+            }
+        }
+        for sentinel in &roles.sentinels {
+            if let Some(claim) =
+                data_volumes::claim_for_sentinel_folder(&mut set, sentinel, &roles.sentinels)
+            {
+                set.objects.push(claim);
+                set.settle();
+            }
+        }
+
+        set.remarks.extend(set.objects.iter().flat_map(Object::remarks_on_ignored_fields));
+        Ok((set, untested))
+    }
+
+    /// Adds the objects of all services to the set, and connects them. Returns the services that
+    /// may be a Redis but cannot run.
+    fn add_services(&self, set: &mut ManifestSet) -> Vec<Untested> {
+        let services = map(&self.model, "/services");
+        let uses_redis = services.iter().any(|(name, service)| is_redis_or_client(name, service));
+        let mut taken_names: HashSet<String> = services.keys().cloned().collect();
+        let mut untested = Vec::new();
+
+        for (name, service) in services {
+            let lacks_image = text(service, "/image").is_empty();
+            let cannot_run = self.hides_redis(name, service)
+                || (lacks_image && self.cannot_be_built(name, service));
+            if cannot_run && let Some(possible_redis) = self.leave_out(name, service, set) {
+                untested.push(possible_redis);
+                continue;
+            }
+            let is_irrelevant = lacks_image && !uses_redis && !self.looks_like_redis(name, service);
+            if is_irrelevant {
+                continue;
+            }
+
+            let mut service = Cow::Borrowed(service);
+            if lacks_image {
+                let image = BuiltImage::new(text(&self.model, "/name"), name);
+                service.to_mut()["image"] = json!(image.reference());
+            }
+            if cannot_run {
+                // Only its connections are read.
+                service.to_mut()["deploy"] = json!({ "replicas": 0 });
+            }
+
+            let workload = names::substitute(name, &mut taken_names);
+            let (mut objects, remarks) = Pod::of(self, name, &service, &workload);
+            let deployment = &mut objects[0];
+            self.describe_application(name, &service, deployment);
+            set.objects.extend(objects);
+            if is_redis_service(name, &service) {
+                set.remarks.extend(remarks);
+            }
+        }
+
+        if !set.objects.is_empty() {
+            self.connect(&mut set.objects);
+        }
+        untested
+    }
+
+    /// Reports a service whose image is unknown. Returns it as untested if it may be a Redis.
+    /// Otherwise adds a remark to the set and returns `None`.
     fn leave_out(&self, name: &str, service: &Value, set: &mut ManifestSet) -> Option<Untested> {
-        let (place, reason) = if service["build"].is_null() {
-            (
-                self.place(name, "image", ""),
-                format!("{name} has no image: name one, such as `image: redis:7`"),
-            )
-        } else {
+        let is_built = !service["build"].is_null();
+        let place = self.place(name, if is_built { "build" } else { "image" }, "");
+        let reason = if is_built {
             let remedy =
                 format!("name the server in `command`, and run `docker compose build {name}`");
-            (
-                self.place(name, "build", ""),
-                format!("{name} is built, and only its image shows how it starts: {remedy}"),
-            )
+            format!("{name} is built, and only its image shows how it starts: {remedy}")
+        } else {
+            format!("{name} has no image: name one, such as `image: redis:7`")
         };
+
         let has_unset_image = self.unset_in(name).any(|(_, usage)| usage.field == "image");
         if has_unset_image || self.looks_like_redis(name, service) {
             return Some(Untested {
@@ -286,412 +360,203 @@ impl Project {
                 fingerprint: self.fingerprint(service),
             });
         }
+
         set.remark(place, format!("{reason}; it is left out"));
         None
     }
 
-    /// Whether something other than its image suggests that a service is a Redis.
+    /// Whether the name, the command, the build or a port of a service suggests that it is a Redis.
     fn looks_like_redis(&self, name: &str, service: &Value) -> bool {
-        let mut ports = ["/ports", "/expose"]
-            .into_iter()
-            .flat_map(|field| list(service, field))
-            .flat_map(Port::all);
-        let starts_one = products::mentions_redis_with(
-            &format!("{}{}", service["command"], service["entrypoint"]),
-            "-server",
-        );
-        is_name_of_a_server(name)
-            || starts_one
-            || self.redis_build(service).is_some()
-            || ports.any(|port| port.target == 6379)
+        let command_line = format!("{}{}", service["command"], service["entrypoint"]);
+        if is_name_of_a_server(name) || products::mentions_redis_with(&command_line, "-server") {
+            return true;
+        }
+
+        self.redis_build(service).is_some()
+            || port_entries(service).flat_map(Port::all).any(|port| port.target == REDIS_PORT)
     }
 
-    /// Changes with all that a service which cannot run is made from.
+    /// Returns a text that changes with any input of a service that cannot run: its definition, its
+    /// volumes and its build.
     fn fingerprint(&self, service: &Value) -> String {
         let volumes: Vec<String> =
             storage::named_volumes(service).map(|key| self.volume(&key)).collect();
-        format!(
-            "{service}{volumes:?}{:?}",
-            self.redis_build(service).map(|build| build.digest(&self.trust))
-        )
+        let build_digest = self.redis_build(service).map(|build| build.digest(&self.trust));
+        format!("{service}{volumes:?}{build_digest:?}")
     }
 
-    fn add_services(&self, set: &mut ManifestSet, untested: &mut Vec<Untested>) {
-        let services = map(&self.model, "/services");
-        let is_client =
-            |service: &Value| products::mentions_redis(&service["environment"].to_string());
-        let concerns_redis = services
-            .iter()
-            .any(|(name, service)| is_redis_service(name, service) || is_client(service));
-        let mut taken = services.keys().cloned().collect();
-        for (name, service) in services {
-            let mut service = Cow::Borrowed(service);
-            let lacks_image = text(&service, "/image").is_empty();
-            let is_left_out = self.hides_redis(name, &service)
-                || lacks_image && self.cannot_be_built(name, &service);
-            if is_left_out && let Some(reason) = self.leave_out(name, &service, set) {
-                untested.push(reason);
-                continue;
-            }
-            if lacks_image && !concerns_redis && !self.looks_like_redis(name, &service) {
-                continue;
-            }
-            if lacks_image {
-                service.to_mut()["image"] =
-                    json!(BuiltImage::new(text(&self.model, "/name"), name).reference());
-            }
-            if is_left_out {
-                // Only its connections are read.
-                service.to_mut()["deploy"] = json!({ "replicas": 0 });
-            }
-            let (mut objects, remarks) =
-                Pod::of(self, name, &service, &names::substitute(name, &mut taken));
-            self.describe_application(name, &service, &mut objects[0]);
-            set.objects.extend(objects);
-            set.remarks.extend(remarks.into_iter().filter(|_| is_redis_service(name, &service)));
+    /// Validates the service of a Redis or Sentinel. Adds its security settings, its annotations
+    /// and any obstacle to its Deployment.
+    fn complete_server(
+        &self,
+        set: &mut ManifestSet,
+        server: &Server,
+        roles: &Roles,
+        addresses: &Addresses,
+    ) -> Result<(), ManifestError> {
+        let workload = &server.id.workload;
+        let Some(object) = set.objects.iter_mut().find(|object| object.key() == *workload) else {
+            return Ok(());
+        };
+        let name = object.service_name().to_owned();
+        let service = &self.model["services"][&name];
+        self.validate_service(&name, service)?;
+
+        self.annotate_unset_variables(object, &name);
+        if self.is_for_swarm(&object.place.file) {
+            object.places.insert(network::IN_SWARM.to_owned(), object.place.clone());
         }
-        if !set.objects.is_empty() {
-            self.connect(&mut set.objects);
+        let redis = roles.redis.iter().find(|redis| redis.server.id == server.id);
+        self.restrict(object, &name, redis);
+        self.record_ignored(object, &name, server);
+        if let Some(build) = self.redis_build(service) {
+            annotate(object, BUILD, build.digest(&self.trust));
         }
+        self.record_project_env_files(object);
+
+        let obstacle = self
+            .missing_config(&name, server)
+            .or_else(|| self.difference_from_docker(&name, server, roles))
+            .or_else(|| self.unknown_address(&name, server, roles, addresses));
+        if let Some((place, reason)) = obstacle {
+            object.set_obstacle(place, reason);
+        }
+        Ok(())
     }
 
-    fn into_set(mut self, remarks: Remarks) -> Result<(ManifestSet, Vec<Untested>), ManifestError> {
-        let (mut set, mut untested) =
-            (ManifestSet { remarks, ..ManifestSet::default() }, Vec::new());
-        self.add_services(&mut set, &mut untested);
-        set.settle();
-        let roles = Roles::of(&set);
-        let addresses = self.addresses(&set, &roles);
-        if let Some(variable) = addresses.host_variable() {
-            self.unset.remove(variable);
-        }
-        self.record_lives(&mut set, &roles, &addresses);
-        for server in roles.servers() {
-            let Some(object) =
-                set.objects.iter_mut().find(|object| object.key() == server.id.workload)
-            else {
-                continue;
-            };
-            let name = object.service_name().to_owned();
-            self.check(&name, &self.model["services"][&name])?;
-            self.note_unset(object, &name);
-            if self.is_for_swarm(&object.place.file) {
-                object.places.insert(network::IN_SWARM.to_owned(), object.place.clone());
-            }
-            self.restrict(
-                object,
-                &name,
-                roles.redis.iter().find(|redis| redis.server.id == server.id),
-            );
-            self.record_ignored(object, &name, server);
-            if let Some(build) = self.redis_build(&self.model["services"][&name]) {
-                annotate(object, BUILD, build.digest(&self.trust));
-            }
-            let env_files = self.env_files.iter().filter(|file| {
-                file.under(self.trust.root()).is_file() && self.trust.admits_path(file)
-            });
-            object.places.extend(
-                env_files
-                    .zip(0..)
-                    .map(|(file, index)| (format!("{ENV_FILES}{index}"), Place::of_file(file))),
-            );
-            let obstacle =
-                self.missing_config(&name, server).or_else(|| self.obstacle(&name, server, &roles));
-            if let Some((place, reason)) =
-                obstacle.or_else(|| self.unknown_address(&name, server, &roles, &addresses))
-            {
-                object.set_obstacle(place, reason);
-            }
-        }
-        self.require_sentinels(&mut set, &roles);
+    /// Applies the security settings, and records the ignored fields, of each service that is not a
+    /// Redis or Sentinel.
+    fn complete_applications(&self, set: &mut ManifestSet, roles: &Roles) {
         for object in set.objects.iter_mut().filter(|object| object.kind() == "Deployment") {
-            if roles.servers().all(|server| server.id.workload.name != object.name()) {
+            let is_server = roles.servers().any(|server| server.id.workload.name == object.name());
+            if !is_server {
                 let name = object.service_name().to_owned();
                 self.restrict(object, &name, None);
                 self.record_ignored_in_application(object);
             }
         }
-        let listeners = Listener::with_gateways(&Index::of(&set), &Vec::from_iter(roles.servers()));
-        for listener in &listeners {
-            self.mark_open_listener(&mut set, listener);
-        }
-        for redis in &roles.redis {
-            self.around(&mut set, redis);
-            if let Some(claim) = storage::claim_for_mixed_folder(&mut set, redis) {
-                set.objects.push(claim);
-                set.settle();
-            }
-        }
-        for sentinel in &roles.sentinels {
-            if let Some(claim) =
-                storage::claim_for_sentinel_folder(&mut set, sentinel, &roles.sentinels)
-            {
-                set.objects.push(claim);
-                set.settle();
-            }
-        }
-        set.remarks.extend(set.objects.iter().flat_map(Object::remarks_on_ignored_fields));
-        Ok((set, untested))
     }
 
-    /// The unset variables of a service that are no passwords.
+    /// Records the env files of the project that exist and may be read.
+    fn record_project_env_files(&self, object: &mut Object) {
+        let readable = self
+            .env_files
+            .iter()
+            .filter(|file| file.under(self.trust.root()).is_file() && self.trust.admits_path(file));
+        for (index, file) in readable.enumerate() {
+            object.places.insert(format!("{ENV_FILES}{index}"), Place::of_file(file));
+        }
+    }
+
+    /// Returns each use of an unset variable in a service, with the name of the variable. Passwords
+    /// are left out.
     fn unset_in<'p>(&'p self, service: &'p str) -> impl Iterator<Item = (&'p String, &'p Usage)> {
-        let all = self
-            .unset
-            .iter()
-            .flat_map(|(name, usages)| usages.iter().map(move |usage| (name, usage)));
-        all.filter(move |(name, usage)| {
-            usage.service == service && !is_password(usage.option().unwrap_or(name))
-        })
-    }
-
-    fn note_unset(&self, object: &mut Object, name: &str) {
-        let settings = self.unset_in(name).filter_map(|(variable, usage)| {
-            Some(format!("{}={variable}", usage.option().filter(|name| *name != "port")?))
-        });
-        let variables = self.unset_in(name).map(|(variable, _)| variable.clone());
-        for (key, names) in
-            [(UNSET_SETTINGS, settings.collect::<Vec<_>>()), (UNSET_VARIABLES, variables.collect())]
-        {
-            if !names.is_empty() {
-                annotate(object, key, names.join(","));
+        let mut uses = Vec::new();
+        for (variable, usages) in &self.unset {
+            for usage in usages {
+                if usage.service == service && !is_password(usage.option().unwrap_or(variable)) {
+                    uses.push((variable, usage));
+                }
             }
         }
+        uses.into_iter()
     }
 
-    /// A config file that is bound from a path without a file. A verdict would be about settings
-    /// that the user never chose.
-    fn missing_config(&self, name: &str, server: &Server) -> Option<(Place, String)> {
-        server.config.missing.iter().find_map(|(target, _)| {
-            let path = self.path(&storage::bound_to(&self.model["services"][name], target)?);
-            let shown = path.strip_prefix(&self.folder).unwrap_or(&path).display();
-            let reason = format!(
-                "its config file {shown} is missing, so Docker would mount a folder at {target}; \
-                 create the file, or correct the path"
-            );
-            (self.trust.admits_path(&path) && !path.under(self.trust.root()).is_file())
-                .then(|| (self.place(name, "volumes", target), reason))
-        })
-    }
-
-    /// Why a server would not behave here as it does in Docker.
-    fn obstacle(&self, name: &str, server: &Server, roles: &Roles) -> Option<(Place, String)> {
-        if let Some((variable, usage)) = self.unset_in(name).find(|(_, usage)| usage.decides()) {
-            let reason = format!(
-                "the unset variable {variable} decides `{}`; set it in the environment or in .env",
-                usage.option()?
-            );
-            return Some((self.written.place_of_variable(variable), reason));
-        }
-        let service = &self.model["services"][name];
-        let has_master = ["replicaof", "sentinel"]
-            .iter()
-            .any(|setting| !server.config.settings(setting).is_empty());
-        if let Some(unread) = self.unread.first().filter(|_| has_master) {
-            return Some((
-                unread.place.clone(),
-                format!("{name} may need a service that is left out, because {}", unread.reason),
-            ));
-        }
-        let has_peers = has_master && roles.servers().count() > 1;
-        let has_aliases =
-            list(service, "/links").iter().filter_map(Value::as_str).any(|link| link.contains(':'));
-        let fields = [
-            ("volumes_from", true),
-            ("network_mode", has_peers),
-            ("links", has_peers && has_aliases),
-        ];
-        let (field, _) =
-            fields.into_iter().find(|(field, matters)| *matters && !service[field].is_null())?;
-        Some((
-            self.place(name, field, ""),
-            format!("`{field}` of {name} is not supported here; test a copy without it"),
-        ))
-    }
-
-    fn starts_after_reboot(&self, name: &str, service: &Value) -> bool {
-        let condition = text(service, "/deploy/restart_policy/condition");
-        matches!(condition, "any" | "always")
-            || matches!(text(service, "/restart"), "always" | "unless-stopped")
-            || condition != "none" && self.is_for_swarm(&self.place(name, "", "").file)
-    }
-
-    /// Whether the file's name, or a field that only Swarm uses, shows that `docker stack deploy`
-    /// runs it. Swarm restarts services by default.
-    fn is_for_swarm(&self, file: &Path) -> bool {
-        let name = file.file_stem().unwrap_or_default().to_string_lossy();
-        let fields = ["placement", "update_config", "rollback_config", "endpoint_mode"];
-        name.contains("swarm")
-            || name.starts_with("docker-stack")
-            || name == "stack"
-            || map(&self.model, "/networks").values().any(|network| network["driver"] == "overlay")
-            || map(&self.model, "/services")
-                .values()
-                .any(|service| fields.iter().any(|field| !service["deploy"][field].is_null()))
-    }
-
-    /// The service whose network and published ports this one uses.
-    fn network_owner<'n>(&'n self, name: &'n str) -> &'n str {
-        let chain = std::iter::successors(Some(name), |name| {
-            text(&self.model["services"][*name], "/network_mode").strip_prefix("service:")
-        });
-        // A cycle has no end.
-        chain.take(map(&self.model, "/services").len()).last().unwrap_or(name)
-    }
-
-    /// Each entry of `ports` that opens this port of the service to other machines.
-    fn open_ports(&self, name: &str, port: u16) -> Vec<(Port, Place)> {
-        let owner = self.network_owner(name);
-        let entries = list(&self.model["services"][owner], "/ports").iter().flat_map(Port::all);
-        let open = entries.filter(|entry| entry.target == port && entry.is_open);
-        open.map(|entry| (entry, self.place(owner, "ports", &port.to_string()))).collect()
-    }
-
-    fn mark_open_listener(&self, set: &mut ManifestSet, listener: &Listener) {
-        let Some(object) =
-            set.objects.iter_mut().find(|object| object.key() == listener.id.workload)
-        else {
-            return;
-        };
-        let owner = self.network_owner(object.service_name()).to_owned();
-        let mut entries =
-            list(&self.model["services"][&owner], "/ports").iter().flat_map(Port::all);
-        if let Some(Port { target, .. }) =
-            entries.find(|entry| entry.is_open && listener.may_have(entry.target))
-        {
-            object.places.insert(
-                format!("{OPEN_LISTENER}{target}"),
-                self.place(&owner, "ports", &target.to_string()),
-            );
-        }
-    }
-
-    /// What holds for a Redis alone: its image's volume, and what its host makes of it.
-    fn around(&self, set: &mut ManifestSet, redis: &Redis) {
-        let (id, port, dir) = (&redis.server.id, redis.server.port, &redis.data.dir);
-        let Some(object) = set.objects.iter_mut().find(|object| object.key() == id.workload) else {
-            return;
-        };
-        let name = object.service_name().to_owned();
-        let service = &self.model["services"][&name];
-        let place = |field: &str, holding: &str| self.place(&name, field, holding);
-        let is_in_data = Path::new(dir).starts_with("/data");
-        // Docker Compose keeps a volume that the image declares until `down`.
-        let is_declared = if is_in_data {
-            id.image.declares_data_volume()
-        } else {
-            id.image.is_official().then_some(false)
-        };
-        let is_writable = !security::is_read_only(service) || is_declared != Some(false);
-        if redis.data.volume == Volume::Container
-            && is_writable
-            && !storage::is_in_memory(&self.model, service, dir)
-        {
-            self.mark_misplaced_volume(object, redis);
-            storage::implicit(object, dir, is_declared == Some(true), &place("image", ""));
-            if security::is_read_only(service) && is_declared.is_none() {
-                self.ignore(object, "read_only", &Value::Null);
+    /// Annotates a server with its unset variables, and with the settings that they decide.
+    fn annotate_unset_variables(&self, object: &mut Object, name: &str) {
+        let mut settings = Vec::new();
+        let mut variables = Vec::new();
+        for (variable, usage) in self.unset_in(name) {
+            if let Some(option) = usage.option()
+                && option != "port"
+            {
+                settings.push(format!("{option}={variable}"));
             }
-            if !is_in_data {
-                let words = format!(
-                    "{name} keeps its data in {dir}, in the container itself: `up \
-                     --force-recreate` loses it as well"
-                );
-                set.remarks.push((place("command", ""), words));
-            }
+            variables.push(variable.as_str());
         }
-        storage::give_owner_of_image(object, redis);
-        for (open, entry) in self.open_ports(&name, port) {
-            let words = format!(
-                "port {port} of {name} is open to every machine that reaches this host: write \
-                 `127.0.0.1:{0}:{port}`, or remove it if only services of this file use it",
-                open.published
-            );
-            set.remarks.push((entry.clone(), words));
-            object.places.insert(OPEN_PORT.to_owned(), entry);
+
+        if !settings.is_empty() {
+            annotate(object, UNSET_SETTINGS, settings.join(","));
         }
-        if text(&self.model["services"][self.network_owner(&name)], "/network_mode") == "host" {
-            let words = format!(
-                "port {port} of {name} is open to every machine that reaches this host, unless \
-                 Redis has `bind 127.0.0.1`"
-            );
-            set.remarks.push((place("network_mode", ""), words));
-        }
-        if !self.starts_after_reboot(&name, service) {
-            object.places.insert(NO_RESTART.to_owned(), place("restart", ""));
-            let words = format!(
-                "after a reboot of the host {name} stays down until `docker compose up`: set \
-                 `restart: unless-stopped`"
-            );
-            set.remarks.push((place("restart", ""), words));
+        if !variables.is_empty() {
+            annotate(object, UNSET_VARIABLES, variables.join(","));
         }
     }
 }
 
 impl Object {
-    /// Whether it was made from a service of a Compose file.
+    /// Whether the object was made from a service of a Compose file.
     #[doc(hidden)]
     #[must_use]
     pub fn is_of_compose(&self) -> bool {
         self.at("/metadata/labels").is_some_and(|labels| labels.get(SERVICE).is_some())
     }
 
-    /// Where a Redis of a Compose file lacks a restart policy that covers a reboot.
+    /// If a Redis of a Compose file does not start after a reboot, returns the location for its
+    /// restart policy.
     pub(crate) fn missing_restart_policy(&self) -> Option<Place> {
         self.places.get(NO_RESTART).cloned()
     }
 
-    /// The ports of a Redis, a Sentinel or a proxy for them that a Compose file publishes to other
-    /// machines.
+    /// Returns the ports of a Redis, Sentinel or proxy that a Compose file publishes to other
+    /// machines, with their locations.
     pub(crate) fn open_listeners(&self) -> impl Iterator<Item = (u16, &Place)> {
-        self.places.iter().filter_map(|(mark, place)| {
-            Some((mark.strip_prefix(OPEN_LISTENER)?.parse().ok()?, place))
+        self.places.iter().filter_map(|(key, place)| {
+            let port = key.strip_prefix(OPEN_LISTENER)?.parse().ok()?;
+            Some((port, place))
         })
     }
 
-    /// Where a Redis of a Compose file publishes its port to other machines.
+    /// Returns the location where a Compose file publishes the port of a Redis to other machines.
     pub(crate) fn open_port(&self) -> Option<Place> {
         self.places.get(OPEN_PORT).cloned()
     }
 
-    /// Publishes that port in this set only; `false` if it is published already.
+    /// Marks the port of a Redis as published, without changing any file. Returns `false` if it is
+    /// published already.
     pub(crate) fn publish_port(&mut self) -> bool {
-        self.open_port().is_none()
-            && self.places.insert(OPEN_PORT.to_owned(), self.place.clone()).is_none()
+        if self.open_port().is_some() {
+            return false;
+        }
+        self.places.insert(OPEN_PORT.to_owned(), self.place.clone());
+        true
     }
 
-    /// The edits that give a service of a Compose file a volume at this path: its misplaced one, or
-    /// a new named one.
+    /// Returns the edits that give a Compose service a volume at `path`. They move its misplaced
+    /// volume if it has one, and otherwise add a named volume.
+    ///
+    /// Returns `None` if the file cannot be read, or if the name for the new volume is taken.
     pub(crate) fn named_volume(&self, path: &str, root: &Root) -> Option<Vec<Edit>> {
         if self.misplaced_volume().is_some() {
             return self.move_misplaced_volume(path, root).map(|edit| vec![edit]);
         }
-        let written = File::read(&self.place.file, root).ok()?;
-        let file =
-            written.documents.iter().rfind(|document| document.place.line <= self.place.line)?;
-        let name = format!("{}-data", self.service_name());
-        let (mounts, declared) = (
-            pointer::join("/services", self.service_name()) + "/volumes",
-            pointer::join("/volumes", &name),
-        );
-        let entry = Value::from(format!("{name}:{path}"));
-        let mount = match file.items_at(&mounts).find(|(_, mount)| *mount == path) {
-            Some((anonymous, _)) => Edit::set(file, &anonymous, entry),
-            None => Edit::push(file, &mounts, entry),
+
+        let file = File::read(&self.place.file, root).ok()?;
+        let document =
+            file.documents.iter().rfind(|document| document.place.line <= self.place.line)?;
+        let volume_name = format!("{}-data", self.service_name());
+        let declaration_at = pointer::join("/volumes", &volume_name);
+        if document.places.contains_key(&declaration_at) {
+            return None;
+        }
+
+        let mounts_at = pointer::join("/services", self.service_name()) + "/volumes";
+        let entry = Value::from(format!("{volume_name}:{path}"));
+        let anonymous_mount = document.items_at(&mounts_at).find(|(_, mount)| *mount == path);
+        let mount_edit = match anonymous_mount {
+            Some((at, _)) => Edit::set(document, &at, entry),
+            None => Edit::push(document, &mounts_at, entry),
         };
-        (!file.places.contains_key(&declared))
-            .then(|| vec![mount, Edit::set(file, &declared, Value::Null)])
+        Some(vec![mount_edit, Edit::set(document, &declaration_at, Value::Null)])
     }
 
-    /// Whether it is a Redis of a Compose file that keeps its data in the container itself.
+    /// Whether this is a Redis of a Compose file that keeps its data in the container itself.
     pub(crate) fn has_data_in_container(&self) -> bool {
-        self.is_of_compose()
-            && list(&self.json, "/spec/template/spec/volumes")
-                .iter()
-                .any(|volume| volume["name"] == CONTAINER_LAYER)
+        let volumes = list(&self.json, "/spec/template/spec/volumes");
+        self.is_of_compose() && volumes.iter().any(|volume| volume["name"] == CONTAINER_LAYER)
     }
 
-    /// What a report calls it: `Deployment shop/redis`, or `service redis`.
+    /// Returns the name of the object in a report: `Deployment shop/redis`, or `service redis`.
     pub(crate) fn subject(&self) -> String {
         if self.is_of_compose() {
             format!("service {}", self.service_name())
@@ -700,6 +565,7 @@ impl Object {
         }
     }
 
+    /// Returns the name of the Compose service, or an empty text for any other object.
     fn service_name(&self) -> &str {
         self.json["metadata"]["labels"][SERVICE].as_str().unwrap_or_default()
     }
@@ -708,17 +574,19 @@ impl Object {
         self.at("/metadata/annotations")?[key].as_str()
     }
 
-    /// Keeps the Redis of this workload from being tested.
+    /// Marks the Redis of this workload as untestable, for this reason.
     pub(in crate::manifest) fn set_obstacle(&mut self, place: Place, reason: String) {
         self.places.insert(OBSTACLE.into(), place);
         annotate(self, OBSTACLE, reason);
     }
 
+    /// Returns the location and the reason that [`Self::set_obstacle`] stored.
     pub(in crate::manifest) fn compose_obstacle(&self) -> Option<(Place, String)> {
-        Some((self.place_of(OBSTACLE), self.annotation(OBSTACLE)?.to_owned()))
+        let reason = self.annotation(OBSTACLE)?;
+        Some((self.place_of(OBSTACLE), reason.to_owned()))
     }
 
-    /// The env files that fill in the project of a Redis.
+    /// Returns the env files that provide variables for the project of a Redis.
     pub(in crate::manifest) fn env_files(&self) -> impl Iterator<Item = &Path> {
         self.places
             .iter()
@@ -726,7 +594,7 @@ impl Object {
             .map(|(_, place)| place.file.as_path())
     }
 
-    /// The settings whose value is a stand-in, each with its variable.
+    /// Returns the settings whose value is a stand-in, each with the name of its unset variable.
     pub(in crate::manifest) fn unset_settings(&self) -> impl Iterator<Item = (&str, &str)> {
         self.annotation(UNSET_SETTINGS)
             .unwrap_or_default()
@@ -734,7 +602,8 @@ impl Object {
             .filter_map(|pair| pair.split_once('='))
     }
 
-    /// The variables of a service whose stand-ins may be why it crashes.
+    /// Returns the unset variables of a service, separated by commas. Their stand-in values may be
+    /// why it crashes.
     pub(crate) fn unset_variables(&self) -> Option<&str> {
         self.annotation(UNSET_VARIABLES)
     }

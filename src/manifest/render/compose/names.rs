@@ -1,5 +1,7 @@
-//! Docker allows names that Kubernetes does not. Objects get a substitute, and reports the name as
-//! it is written.
+//! Translates between the names of a Compose project and valid Kubernetes names.
+//!
+//! Docker allows names that Kubernetes does not, such as `redis_1`. The objects get a substitute,
+//! such as `redis-1`, and reports show the name as the user wrote it.
 
 use super::variables::strings_mut;
 use crate::manifest::{ManifestSet, Object, object::json::every_text};
@@ -9,74 +11,89 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 /// The annotation of a Service with the host name that it stands for.
 pub(super) const HOST: &str = "redis-conformance.io/compose-host";
-/// The fields that may hold a host name.
-const TEXTS: [&str; 5] = [
+/// The fields of an object that may hold a host name.
+const FIELDS_WITH_HOSTS: [&str; 5] = [
     "/spec/template/spec/containers/0/command",
     "/spec/template/spec/containers/0/args",
     "/spec/template/spec/containers/0/env",
     "/spec/template/spec/containers/0/readinessProbe",
     "/data",
 ];
-/// What precedes the name of an object in a report.
+/// In a report, the name of an object follows one of these texts.
 const BEFORE_NAMES: [&str; 5] = ["default/", "claim ", "Service ", "container ", "uses: {"];
+/// The maximum length of a DNS label.
 const LONGEST_LABEL: usize = 63;
-/// The letters of the parts that Kubernetes adds to the name of a Deployment for its pods.
-const GENERATED: &str = "bcdfghjklmnpqrstvwxz2456789";
+/// The room that a substitute leaves for a suffix such as `-2`.
+const SUFFIX_ROOM: usize = 8;
+/// The characters of the parts that Kubernetes adds to a Deployment's name to name its pods.
+const GENERATED_CHARACTERS: &str = "bcdfghjklmnpqrstvwxz2456789";
 
-/// A name as Kubernetes allows it.
+/// Returns the name in lower case, with dashes for the characters that Kubernetes does not allow.
 pub(super) fn allowed(name: &str) -> String {
     let name = name.to_lowercase().replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
     name.trim_matches('-').to_owned()
 }
 
-/// The name itself if Kubernetes allows it, or else a similar one that is not `taken`.
+/// Returns the name itself if Kubernetes allows it. Otherwise returns a similar name that is not
+/// in `taken`, and adds it there.
 pub(super) fn substitute(name: &str, taken: &mut HashSet<String>) -> String {
     let mut base = allowed(name);
     if base == name && name.len() <= LONGEST_LABEL {
         return base;
     }
-    base.truncate(LONGEST_LABEL - 8);
-    let (mut free, mut number) = (allowed(&base), 1);
-    while !taken.insert(free.clone()) {
+
+    base.truncate(LONGEST_LABEL - SUFFIX_ROOM);
+    let mut candidate = allowed(&base);
+    let mut number = 1;
+    while !taken.insert(candidate.clone()) {
         number += 1;
-        free = format!("{base}-{number}");
+        candidate = format!("{base}-{number}");
     }
-    free
+    candidate
 }
 
-/// The same for a Service, whose name must start with a letter.
+/// Like [`substitute`], but for a Service, whose name must start with a letter.
 pub(super) fn substitute_host(host: &str, taken: &mut HashSet<String>) -> String {
-    let prefix =
-        if host.starts_with(|first: char| first.is_ascii_alphabetic()) { "" } else { "host_" };
+    let starts_with_letter = host.starts_with(|first: char| first.is_ascii_alphabetic());
+    let prefix = if starts_with_letter { "" } else { "host_" };
     substitute(&format!("{prefix}{host}"), taken)
 }
 
-fn is_of_name(letter: char) -> bool {
-    letter.is_ascii_alphanumeric() || "_-.$".contains(letter)
+/// Whether a character separates words. `$` does not, so a variable is never taken for a name.
+fn is_separator(letter: char) -> bool {
+    !letter.is_ascii_alphanumeric() && !"_-.$".contains(letter)
 }
 
-/// Replaces each word for which `new`, given the text before it, has another.
-fn replace_words<'t>(text: &'t str, new: impl Fn(&str, &'t str) -> Option<&'t str>) -> String {
-    let mut result = String::with_capacity(text.len());
-    for part in text.split_inclusive(|letter| !is_of_name(letter)) {
-        let word = part.trim_end_matches(|letter| !is_of_name(letter) || letter == '.');
-        let replaced = new(&result, word).unwrap_or(word);
-        result.extend([replaced, &part[word.len()..]]);
+/// Replaces words in a text. `replacement` gets the output so far and the next word, and returns
+/// `None` to keep that word.
+fn replace_words<'t>(
+    text: &'t str,
+    replacement: impl Fn(&str, &'t str) -> Option<&'t str>,
+) -> String {
+    let mut output = String::with_capacity(text.len());
+    for part in text.split_inclusive(is_separator) {
+        let word = part.trim_end_matches(|letter| is_separator(letter) || letter == '.');
+        let punctuation = &part[word.len()..];
+        let new_word = replacement(&output, word).unwrap_or(word);
+        output.push_str(new_word);
+        output.push_str(punctuation);
     }
-    result
+    output
 }
 
-/// The words with a dash in the commands, variables and files of all services, in lower case.
-/// Substitutes and container names have one.
+/// Returns the words with a dash in the commands, variables and files of all services, in lower
+/// case. Substitutes and generated container names have a dash.
 pub(super) fn mentioned(objects: &[Object]) -> HashSet<String> {
     let mut texts = Vec::new();
-    objects
-        .iter()
-        .flat_map(|object| TEXTS.iter().filter_map(|at| object.at(at)))
-        .for_each(|value| every_text(value, &mut texts));
+    for object in objects {
+        for value in FIELDS_WITH_HOSTS.iter().filter_map(|field| object.at(field)) {
+            every_text(value, &mut texts);
+        }
+    }
+
     let lines = texts.into_iter().flat_map(str::lines).filter(|line| line.contains('-'));
     lines
-        .flat_map(|line| line.split(|letter| !is_of_name(letter)))
+        .flat_map(|line| line.split(is_separator))
         .filter(|word| word.contains('-'))
         .map(str::to_lowercase)
         .collect()
@@ -84,91 +101,109 @@ pub(super) fn mentioned(objects: &[Object]) -> HashSet<String> {
 
 /// Replaces host names in the commands, variables and files of all services, but not in paths.
 pub(super) fn rename_hosts(objects: &mut [Object], substitutes: &HashMap<String, String>) {
-    for object in objects.iter_mut().filter(|_| !substitutes.is_empty()) {
-        for at in TEXTS {
-            object.json.pointer_mut(at).into_iter().for_each(|value| rename_in(value, substitutes));
+    if substitutes.is_empty() {
+        return;
+    }
+
+    for object in objects {
+        for field in FIELDS_WITH_HOSTS {
+            if let Some(value) = object.json.pointer_mut(field) {
+                rename_in(value, substitutes);
+            }
         }
     }
 }
 
 fn rename_in(value: &mut Value, substitutes: &HashMap<String, String>) {
-    strings_mut(value, &mut |text| {
-        *text = replace_words(text, |before, word| {
-            substitutes
-                .get(word)
-                .map(String::as_str)
-                .filter(|_| !before.ends_with('/') || before.ends_with("://"))
-        });
-    });
+    strings_mut(value, &mut |text| *text = rename_in_text(text, substitutes));
 }
 
-/// The names of a Compose project as they are written, by their substitutes.
+fn rename_in_text(text: &str, substitutes: &HashMap<String, String>) -> String {
+    replace_words(text, |before, word| {
+        let is_in_path = before.ends_with('/') && !before.ends_with("://");
+        if is_in_path { None } else { substitutes.get(word).map(String::as_str) }
+    })
+}
+
+/// Maps the substitutes of a Compose project back to the names that the user wrote.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Names(BTreeMap<String, String>);
 
 impl Names {
     pub(crate) fn of(set: &ManifestSet) -> Self {
-        let renamed = set.objects.iter().filter(|object| object.name() != object.written_name());
-        Self(
-            renamed
-                .map(|object| (object.name().to_owned(), object.written_name().to_owned()))
-                .collect(),
-        )
+        let written_names = set
+            .objects
+            .iter()
+            .filter(|object| object.name() != object.written_name())
+            .map(|object| (object.name().to_owned(), object.written_name().to_owned()))
+            .collect();
+        Self(written_names)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Puts them back into a text that is still in the words of Kubernetes.
+    /// Puts the written names back into a message that still uses the terms of Kubernetes.
     pub(crate) fn restore(&self, text: &str) -> String {
         replace_words(text, |before, word| {
-            self.0
-                .get(word)
-                .map(String::as_str)
-                .filter(|_| BEFORE_NAMES.iter().any(|end| before.ends_with(end)))
+            let written_name = self.0.get(word)?;
+            let names_an_object = BEFORE_NAMES.iter().any(|prefix| before.ends_with(prefix));
+            names_an_object.then_some(written_name.as_str())
         })
     }
 
-    /// Replaces the name of each pod by that of its service, unless that is one of the `scaled`
-    /// ones.
+    /// Replaces the name of each pod by the name of its service. The pods of the `scaled` services
+    /// keep their names.
     pub(crate) fn without_pods(&self, text: &str, scaled: &[String]) -> String {
         replace_words(text, |_, word| {
-            let service = deployment_of(word)
-                .filter(|service| scaled.iter().all(|other| other != service))?;
-            Some(self.0.get(service).map_or(service, String::as_str))
+            let deployment = deployment_of_pod(word)?;
+            if scaled.iter().any(|name| name == deployment) {
+                return None;
+            }
+            Some(self.0.get(deployment).map_or(deployment, String::as_str))
         })
     }
 }
 
-/// `redis` for the pod `redis-v5fpmg6fdf-4cq84`.
-fn deployment_of(pod: &str) -> Option<&str> {
+/// Returns `redis` for the pod `redis-v5fpmg6fdf-4cq84`, or `None` if the word is not the name of a
+/// Deployment's pod.
+fn deployment_of_pod(pod: &str) -> Option<&str> {
     let (replica_set, suffix) = pod.rsplit_once('-')?;
     let (deployment, hash) = replica_set.rsplit_once('-')?;
-    let is_generated = suffix.chars().chain(hash.chars()).all(|letter| GENERATED.contains(letter));
-    (is_generated && suffix.len() == 5 && (6..=10).contains(&hash.len())).then_some(deployment)
+
+    let has_generated_lengths = suffix.len() == 5 && (6..=10).contains(&hash.len());
+    let has_generated_characters =
+        suffix.chars().chain(hash.chars()).all(|letter| GENERATED_CHARACTERS.contains(letter));
+    (has_generated_lengths && has_generated_characters).then_some(deployment)
 }
 
-/// The names of the Deployments that stand for services with several containers.
+/// Returns the names of the Deployments that stand for services with several containers.
 pub(crate) fn scaled_services(set: &ManifestSet) -> Vec<String> {
-    let scaled = set.objects.iter().filter(|object| {
-        object.is_of_compose() && object.json["spec"]["replicas"].as_u64() > Some(1)
-    });
-    scaled.map(|object| object.name().to_owned()).collect()
+    set.objects
+        .iter()
+        .filter(|object| object.is_of_compose())
+        .filter(|object| object.json["spec"]["replicas"].as_u64().is_some_and(|count| count > 1))
+        .map(|object| object.name().to_owned())
+        .collect()
 }
 
 impl Object {
-    /// Its name in the user's files.
+    /// Returns the name that the object has in the user's files.
     pub(crate) fn written_name(&self) -> &str {
-        let volume = || self.docker_volume().filter(|name| allowed(name) == self.name());
         if self.is_of_compose() {
-            self.service_name()
-        } else {
-            self.annotation(HOST).or_else(volume).unwrap_or(self.name())
+            return self.service_name();
+        }
+        if let Some(host) = self.annotation(HOST) {
+            return host;
+        }
+        match self.docker_volume() {
+            Some(volume) if allowed(volume) == self.name() => volume,
+            _ => self.name(),
         }
     }
 
-    /// Whether it is the claim for the volume with this key in a Compose file.
+    /// Whether this is the claim for the volume with this key in a Compose file.
     pub(crate) fn is_of_volume(&self, key: &str) -> bool {
         self.annotation(super::VOLUME).is_some() && allowed(key) == self.name()
     }

@@ -1,5 +1,7 @@
-//! Connects the services of a project: a Service for each host name, and a record of the networks
-//! on which Docker resolves it.
+//! Connects the services of a project.
+//!
+//! Each host name gets a headless Service. The first Service of each Compose service also records
+//! the networks on which Docker resolves its names.
 
 use super::{
     Project, SERVICE,
@@ -8,229 +10,283 @@ use super::{
     dns::{ENDPOINT, Endpoint, HOST_MODE},
     is_redis_service,
     names::{HOST, mentioned, rename_hosts, substitute_host},
-    port::Port,
+    port::{Port, port_entries},
     service::replicas,
 };
 use crate::manifest::{
-    Object,
+    Object, Place,
     object::json::{has, list, map, text},
 };
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-/// The key in `Object::places` of a service whose loopback interface is that of other containers or
-/// of the host.
+/// The key in `Object::places` of a service that shares its loopback interface with other
+/// containers or with the host.
 const SHARED_LOOPBACK: &str = "/network_mode";
-/// The same for a service that another one waits for with `condition: service_healthy`.
+/// The key of a service that another one waits for with `condition: service_healthy`.
 const AWAITED: &str = "/depends_on";
-/// Swarm replaces a container that is unhealthy.
+/// The key of a server in a file for Swarm, which replaces unhealthy containers.
 pub(super) const IN_SWARM: &str = "/in-swarm";
+/// The key of a service that uses the network of the host.
 const ON_HOST: &str = "/on-host";
-/// Container names with a higher number are not looked for.
-const MOST_CONTAINERS: u64 = 1000;
-
-fn texts<'v>(value: &'v Value, pointer: &str) -> impl Iterator<Item = &'v str> + use<'v> {
-    list(value, pointer).iter().filter_map(Value::as_str)
-}
+/// Generated container names with a higher number are not searched for.
+const MAX_CONTAINER_NUMBER: u64 = 1000;
 
 impl Project {
-    /// Adds the Services. No substitute is a word of the project, so a host that Docker does not
-    /// resolve has no Service either.
+    /// Adds a Service for each host name, and replaces the Redis host names that Kubernetes does
+    /// not allow by their substitutes.
+    ///
+    /// A substitute never equals a word that the project already uses. So a host name that Docker
+    /// does not resolve has no Service either.
     pub(super) fn connect(&self, objects: &mut Vec<Object>) {
-        let (services, mut taken) = (map(&self.model, "/services"), mentioned(objects));
-        let all: Vec<_> = services
-            .iter()
-            .map(|(name, service)| (name, service, self.host_names(name, service, &taken)))
-            .collect();
-        taken.extend(
-            all.iter()
-                .flat_map(|(_, service, hosts)| with_aliases(service, hosts))
-                .map(str::to_lowercase),
-        );
-        let mut served: HashSet<String> = services.keys().map(|name| name.to_lowercase()).collect();
-        let mut substitutes = HashMap::new();
+        let services = map(&self.model, "/services");
+        let mut taken = mentioned(objects);
+        let hosts_per_service: Vec<Vec<String>> =
+            services.iter().map(|(name, service)| self.host_names(name, service, &taken)).collect();
+        for (service, hosts) in services.values().zip(&hosts_per_service) {
+            taken.extend(with_aliases(service, hosts).map(str::to_lowercase));
+        }
+
         self.mark_relations(objects);
-        for (name, service, hosts) in &all {
-            let first = objects.len();
-            let further =
-                with_aliases(service, hosts).filter(|host| served.insert(host.to_lowercase()));
-            for host in [name.as_str()].into_iter().chain(further) {
+
+        // A host name belongs to the service of that name, or else to the first one that uses it.
+        let mut assigned: HashSet<String> =
+            services.keys().map(|name| name.to_lowercase()).collect();
+        let mut substitutes = HashMap::new();
+        for ((name, service), hosts) in services.iter().zip(&hosts_per_service) {
+            let mut own_hosts = vec![name.as_str()];
+            for host in with_aliases(service, hosts) {
+                if assigned.insert(host.to_lowercase()) {
+                    own_hosts.push(host);
+                }
+            }
+
+            let first_service = objects.len();
+            for host in own_hosts {
                 let substitute = substitute_host(&host.to_lowercase(), &mut taken);
                 objects.push(self.headless_service(name, host, &substitute));
-                if !substitute.eq_ignore_ascii_case(host)
-                    && host.contains(char::is_alphabetic)
-                    && is_redis_service(name, service)
-                {
+
+                let is_renamed = !substitute.eq_ignore_ascii_case(host);
+                let has_letter = host.contains(char::is_alphabetic);
+                if is_renamed && has_letter && is_redis_service(name, service) {
                     substitutes.insert(host.to_owned(), substitute);
                 }
             }
-            annotate(
-                &mut objects[first],
-                ENDPOINT,
-                json!(self.endpoint(name, service, hosts)).to_string(),
-            );
+
+            let endpoint = self.endpoint(name, service, hosts);
+            annotate(&mut objects[first_service], ENDPOINT, json!(endpoint).to_string());
         }
+
         rename_hosts(objects, &substitutes);
     }
 
-    /// The names of a service on all its networks. Of those that Compose generates, only the
-    /// mentioned ones matter.
-    fn host_names(&self, name: &str, service: &Value, mentioned: &HashSet<String>) -> Vec<String> {
-        let numbers = (1..=replicas(service).min(MOST_CONTAINERS))
-            .filter(|_| service["container_name"].is_null());
-        let generated =
-            numbers.map(|number| format!("{}-{name}-{number}", text(&self.model, "/name")));
-        let written =
-            [Some(name), service["container_name"].as_str(), service["hostname"].as_str()];
-        let written =
-            written.into_iter().flatten().filter(|host| !host.is_empty()).map(str::to_owned);
-        written.chain(generated.filter(|host| mentioned.contains(&host.to_lowercase()))).collect()
+    /// Returns the names that a service has on all its networks. A container name that Compose
+    /// generates is only included if it is among the `used_words` of the project.
+    fn host_names(&self, name: &str, service: &Value, used_words: &HashSet<String>) -> Vec<String> {
+        let written = [name, text(service, "/container_name"), text(service, "/hostname")];
+        let mut hosts: Vec<String> =
+            written.into_iter().filter(|host| !host.is_empty()).map(str::to_owned).collect();
+
+        if service["container_name"].is_null() {
+            let project = text(&self.model, "/name");
+            for number in 1..=replicas(service).min(MAX_CONTAINER_NUMBER) {
+                let generated = format!("{project}-{name}-{number}");
+                if used_words.contains(&generated.to_lowercase()) {
+                    hosts.push(generated);
+                }
+            }
+        }
+        hosts
     }
 
-    /// A name leads to the container itself: every port of it is reached, whatever is published.
+    /// Returns the Service for one host name. It is headless because in Docker a name resolves to
+    /// the container itself: every port can be reached, published or not.
     fn headless_service(&self, name: &str, host: &str, substitute: &str) -> Object {
-        let entries = ["/ports", "/expose"]
-            .into_iter()
-            .flat_map(|field| list(&self.model["services"][name], field));
-        let mut seen = HashSet::new();
-        let ports = entries.filter_map(Port::of).filter(|port| seen.insert(port.name()));
-        let ports: Vec<Value> = ports.map(|port| json!({ "name": port.name(), "port": port.target, "protocol": port.protocol })).collect();
+        let mut added_names = HashSet::new();
+        let mut ports = Vec::new();
+        for port in port_entries(&self.model["services"][name]).filter_map(Port::of) {
+            if added_names.insert(port.name()) {
+                ports.push(json!({
+                    "name": port.name(),
+                    "port": port.target,
+                    "protocol": port.protocol,
+                }));
+            }
+        }
+
         let json = json!({
-            "apiVersion": "v1", "kind": "Service", "metadata": { "name": substitute, "annotations": { HOST: host } },
+            "apiVersion": "v1",
+            "kind": "Service",
+            "metadata": { "name": substitute, "annotations": { HOST: host } },
             "spec": { "clusterIP": "None", "selector": { SERVICE: name }, "ports": ports },
         });
         Object::made(json, self.place(name, "", ""))
     }
 
+    /// Describes how a service is connected, for resolving host names later.
     fn endpoint(&self, name: &str, service: &Value, hosts: &[String]) -> Endpoint {
-        let pair = |(host, other): (&str, &str)| (host.to_lowercase(), other.to_owned());
-        let links = texts(service, "/links").map(|link| {
-            link.split_once(':').map_or((link, link), |(service, alias)| (alias, service))
-        });
-        let ports = list(service, "/ports").iter().flat_map(Port::all);
+        let mut links = BTreeMap::new();
+        for link in strings_at(service, "/links") {
+            let (linked_service, alias) = link.split_once(':').unwrap_or((link, link));
+            links.insert(alias.to_lowercase(), linked_service.to_owned());
+        }
+
+        let extra_hosts = strings_at(service, "/extra_hosts")
+            .filter_map(|entry| entry.split_once('='))
+            .map(|(host, address)| (host.to_lowercase(), address.to_owned()))
+            .collect();
+        let published = list(service, "/ports")
+            .iter()
+            .flat_map(Port::all)
+            .filter_map(|port| Some((port.published.parse().ok()?, port.target)))
+            .collect();
+        let has_unknown_network = network_keys(service)
+            .any(|key| key != "default" && self.model["networks"].get(key).is_none());
+
         Endpoint {
             service: name.to_owned(),
             mode: text(service, "/network_mode").to_owned(),
-            networks: self.networks(service, hosts),
+            networks: self.hosts_by_network(service, hosts),
             address: address_of(service).map(|address| address.to_string()),
-            links: links.map(pair).collect(),
-            extra_hosts: texts(service, "/extra_hosts")
-                .filter_map(|entry| entry.split_once('='))
-                .map(pair)
-                .collect(),
-            published: ports
-                .filter_map(|port| Some((port.published.parse().ok()?, port.target)))
-                .collect(),
-            outside: self.outside(service),
+            links,
+            extra_hosts,
+            published,
+            outside: self.outside_resolver(service),
             depends_on: map(service, "/depends_on").keys().cloned().collect(),
-            has_unknown_network: network_keys(service)
-                .any(|key| key != "default" && self.model["networks"].get(key).is_none()),
+            has_unknown_network,
             is_named: self.is_named,
         }
     }
 
-    fn networks(&self, service: &Value, hosts: &[String]) -> BTreeMap<String, Vec<String>> {
-        let on = |key: &str| {
-            let names = hosts
-                .iter()
-                .map(String::as_str)
-                .chain(texts(&service["networks"][key], "/aliases"));
-            (
-                self.model["networks"][key]["name"].as_str().unwrap_or(key).to_owned(),
-                names.map(str::to_lowercase).collect(),
-            )
-        };
-        match text(service, "/network_mode") {
-            "" => network_keys(service).map(on).collect(),
+    /// Returns the host names of a service on each of its networks, by the name of the network.
+    fn hosts_by_network(&self, service: &Value, hosts: &[String]) -> BTreeMap<String, Vec<String>> {
+        let keys: Vec<&str> = match text(service, "/network_mode") {
+            "" => network_keys(service).collect(),
             // Docker's default network has no DNS, so only `links` give names.
-            "bridge" | "default" => [("bridge".to_owned(), Vec::new())].into(),
-            mode if mode == HOST_MODE || mode == "none" || mode.contains(':') => BTreeMap::new(),
-            network => [on(network)].into(),
+            "bridge" | "default" => return [("bridge".to_owned(), Vec::new())].into(),
+            mode if mode == "none" || shares_network_stack(mode) => return BTreeMap::new(),
+            network => vec![network],
+        };
+
+        let mut networks = BTreeMap::new();
+        for key in keys {
+            let network = self.model["networks"][key]["name"].as_str().unwrap_or(key);
+            let aliases = strings_at(&service["networks"][key], "/aliases");
+            let names: Vec<String> =
+                hosts.iter().map(String::as_str).chain(aliases).map(str::to_lowercase).collect();
+            networks.insert(network.to_owned(), names);
         }
+        networks
     }
 
-    /// The networks of a service by their keys, each with its name if that is the same in every
-    /// project.
+    /// Returns the networks of a service by their keys. The value is the network's name in Docker,
+    /// or `None` if that name depends on the project.
     pub(super) fn network_names(&self, service: &Value) -> BTreeMap<String, Option<String>> {
         let mut names = BTreeMap::new();
         for key in network_keys(service) {
-            let definition = &self.model["networks"][key];
-            let name =
-                definition["name"].as_str().or((definition["external"] == true).then_some(key));
-            names.insert(key.to_owned(), name.map(str::to_owned));
+            let name = self.shared_network_name(key).map(str::to_owned);
+            names.insert(key.to_owned(), name);
         }
         names
     }
 
-    /// What may resolve names for a service that the files do not have.
-    fn outside(&self, service: &Value) -> Option<String> {
-        let is_shared = |key: &&str| {
-            self.model["networks"][key]["external"] == true
-                || self.model["networks"][key]["name"].is_string()
-        };
-        let field = ["dns", "dns_search", "external_links"]
-            .into_iter()
-            .find(|field| has(service, &format!("/{field}")));
-        let network = match text(service, "/network_mode") {
-            "" => {
-                network_keys(service).find(is_shared).map(|key| format!("the shared network {key}"))
-            }
-            "bridge" | "default" | "none" => None,
-            mode => Some(format!("the {mode} network")),
-        };
-        let unread = (!self.unread.is_empty())
-            .then(|| "the part of the project that was not read".to_owned());
-        network.or(field.map(|field| format!("its `{field}`"))).or(unread)
+    /// Returns the name of a network that other projects can join: one that has a `name` or is
+    /// `external`.
+    fn shared_network_name<'n>(&'n self, key: &'n str) -> Option<&'n str> {
+        let definition = &self.model["networks"][key];
+        match definition["name"].as_str() {
+            Some(name) => Some(name),
+            None if definition["external"] == true => Some(key),
+            None => None,
+        }
     }
 
-    fn mark_relations(&self, objects: &mut [Object]) {
-        let mut marks: HashMap<&str, Vec<_>> = HashMap::new();
-        for (name, service) in map(&self.model, "/services") {
-            for (other, _) in map(service, "/depends_on")
-                .iter()
-                .filter(|(_, needs)| needs["condition"] == "service_healthy")
-            {
-                marks
-                    .entry(other)
-                    .or_default()
-                    .push((AWAITED.to_owned(), self.place(name, "depends_on", other)));
+    /// Describes what may let a service resolve host names that the Compose files do not define.
+    /// Returns `None` if nothing does.
+    fn outside_resolver(&self, service: &Value) -> Option<String> {
+        match text(service, "/network_mode") {
+            "" => {
+                let is_shared = |key: &&str| self.shared_network_name(key).is_some();
+                if let Some(key) = network_keys(service).find(is_shared) {
+                    return Some(format!("the shared network {key}"));
+                }
             }
-            let mode = text(service, "/network_mode");
+            "bridge" | "default" | "none" => {}
+            mode => return Some(format!("the {mode} network")),
+        }
+
+        for field in ["dns", "dns_search", "external_links"] {
+            if has(service, &format!("/{field}")) {
+                return Some(format!("its `{field}`"));
+            }
+        }
+
+        if self.unread.is_empty() {
+            return None;
+        }
+        Some("the part of the project that was not read".to_owned())
+    }
+
+    /// Marks the services that are awaited, use the host's network, or share a loopback interface.
+    fn mark_relations(&self, objects: &mut [Object]) {
+        let mut marks: HashMap<String, Vec<(String, Place)>> = HashMap::new();
+        let mut mark = |service_name: &str, key: &str, place: Place| {
+            marks.entry(service_name.to_owned()).or_default().push((key.to_owned(), place));
+        };
+
+        for (name, service) in map(&self.model, "/services") {
+            for (other, dependency) in map(service, "/depends_on") {
+                if dependency["condition"] == "service_healthy" {
+                    mark(other, AWAITED, self.place(name, "depends_on", other));
+                }
+            }
+
             let owner = self.network_owner(name);
             if text(&self.model["services"][owner], "/network_mode") == HOST_MODE {
-                marks
-                    .entry(name)
-                    .or_default()
-                    .push((ON_HOST.to_owned(), self.place(owner, "network_mode", "")));
+                mark(name, ON_HOST, self.place(owner, "network_mode", ""));
             }
-            for sharing in mode
-                .strip_prefix("service:")
-                .into_iter()
-                .chain((mode == HOST_MODE || mode.contains(':')).then_some(name.as_str()))
-            {
-                marks
-                    .entry(sharing)
-                    .or_default()
-                    .push((SHARED_LOOPBACK.to_owned(), self.place(name, "network_mode", "")));
+
+            let mode = text(service, "/network_mode");
+            if let Some(other) = mode.strip_prefix("service:") {
+                mark(other, SHARED_LOOPBACK, self.place(name, "network_mode", ""));
+            }
+            if shares_network_stack(mode) {
+                mark(name, SHARED_LOOPBACK, self.place(name, "network_mode", ""));
             }
         }
+
         for object in objects {
-            let own = marks.remove(object.service_name());
-            object.places.extend(own.into_iter().flatten());
+            if let Some(places) = marks.remove(object.service_name()) {
+                object.places.extend(places);
+            }
         }
     }
 }
 
-pub(super) fn network_keys(service: &Value) -> impl Iterator<Item = &str> {
-    let networks = map(service, "/networks");
-    networks.keys().map(String::as_str).chain(networks.is_empty().then_some("default"))
+/// Whether a `network_mode` is `host`, `service:NAME` or `container:NAME`.
+fn shares_network_stack(mode: &str) -> bool {
+    mode == HOST_MODE || mode.contains(':')
 }
 
+/// Returns the keys of a service's `networks`, or `default` if it lists none.
+pub(super) fn network_keys(service: &Value) -> impl Iterator<Item = &str> {
+    let mut keys: Vec<&str> = map(service, "/networks").keys().map(String::as_str).collect();
+    if keys.is_empty() {
+        keys.push("default");
+    }
+    keys.into_iter()
+}
+
+/// Returns `hosts`, followed by the aliases of the service on all its networks.
 fn with_aliases<'s>(service: &'s Value, hosts: &'s [String]) -> impl Iterator<Item = &'s str> {
-    hosts
-        .iter()
-        .map(String::as_str)
-        .chain(map(service, "/networks").values().flat_map(|network| texts(network, "/aliases")))
+    let networks = map(service, "/networks").values();
+    let aliases = networks.flat_map(|network| strings_at(network, "/aliases"));
+    hosts.iter().map(String::as_str).chain(aliases)
+}
+
+/// Returns the strings in the list at a JSON pointer.
+fn strings_at<'v>(value: &'v Value, pointer: &str) -> impl Iterator<Item = &'v str> + use<'v> {
+    list(value, pointer).iter().filter_map(Value::as_str)
 }
 
 impl Object {
@@ -239,8 +295,8 @@ impl Object {
         self.places.contains_key(ON_HOST)
     }
 
-    /// Where that is written.
-    pub(crate) fn host_network(&self) -> Option<crate::manifest::Place> {
+    /// Returns the location of the `network_mode: host` that applies to a Compose service.
+    pub(crate) fn host_network(&self) -> Option<Place> {
         self.places.get(ON_HOST).cloned()
     }
 
@@ -249,7 +305,7 @@ impl Object {
         self.places.contains_key(SHARED_LOOPBACK)
     }
 
-    /// Whether it is a Compose service that its clients reach while its healthcheck fails.
+    /// Whether this is a Compose service that its clients reach while its health check fails.
     pub(crate) fn serves_when_unhealthy(&self) -> bool {
         self.is_of_compose() && !self.is_awaited() && !self.places.contains_key(IN_SWARM)
     }

@@ -1,6 +1,7 @@
-//! Which Compose files belong together.
+//! Recognizes Compose files, and finds the files that belong to one project.
 
 use super::{
+    Project,
     environment::Environment,
     resolve::{Resolved, resolve},
     variables::Variables,
@@ -28,121 +29,146 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Where a Compose file is looked for, in the order of Docker Compose.
-const NAMES: [&str; 4] =
+/// The file names that Docker Compose looks for, in its order of preference.
+const DEFAULT_NAMES: [&str; 4] =
     ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 
 pub(crate) fn has_default_name(file: &Path) -> bool {
-    NAMES.iter().any(|name| file.ends_with(name))
+    DEFAULT_NAMES.iter().any(|name| file.ends_with(name))
 }
 
+/// Whether a path is a Compose file, judged by its content and its name.
 pub(crate) fn is_compose_file(path: &Path, root: &Root) -> bool {
-    path.under(root).is_file()
-        && files::read_text(path, root).is_ok_and(|text| {
-            is_compose(&text) && !is_values_file(path, root) || is_named_for_compose(path, &text)
-        })
-}
-
-/// Whether a file is for Compose by its name: one that starts nothing by itself, or one in JSON.
-pub(in crate::manifest) fn is_named_for_compose(path: &Path, text: &str) -> bool {
-    let is_named = path.file_name().is_some_and(|name| name.to_string_lossy().contains("compose"));
-    is_named
-        && text.lines().any(|line| line.starts_with("services:") || line.starts_with("include:"))
-        || has_default_name(path) && text.contains("services") && !text.contains("apiVersion")
-}
-
-/// The file that Docker Compose reads by default after this one.
-pub(crate) fn override_of(file: &Path, root: &Root) -> Option<PathBuf> {
-    let overrides = NAMES.iter().map(|name| file.with_file_name(name.replace('.', ".override.")));
-    overrides
-        .filter(|_| file.under(root).is_file() && has_default_name(file))
-        .find(|file| file.under(root).is_file())
-}
-
-/// The files that Docker Compose reads for a path, the one that overrides the other last.
-pub(crate) fn files_of(path: &Path, root: &Root) -> Vec<PathBuf> {
-    if !path.under(root).is_dir() {
-        let mut overridden = NAMES.iter().map(|name| path.with_file_name(name));
-        let overridden =
-            overridden.find(|file| override_of(file, root).is_some_and(|file| file == path));
-        return overridden.iter().map(PathBuf::as_path).chain([path]).map(files::normal).collect();
+    if !path.under(root).is_file() {
+        return false;
     }
-    let Some(file) =
-        NAMES.iter().map(|name| path.join(name)).find(|file| file.under(root).is_file())
-    else {
-        return Vec::new();
-    };
-    [Some(file.clone()), override_of(&file, root)]
-        .into_iter()
-        .flatten()
-        .map(|file| files::normal(&file))
-        .collect()
+    let Ok(text) = files::read_text(path, root) else { return false };
+
+    let has_compose_content = is_compose(&text) && !is_values_file(path, root);
+    has_compose_content || is_named_for_compose(path, &text)
 }
 
-/// The services of one file, by their names.
+/// Whether the name of a file, and a hint in its text, show that it is for Compose. This recognizes
+/// files that start nothing by themselves, and files in JSON.
+pub(in crate::manifest) fn is_named_for_compose(path: &Path, text: &str) -> bool {
+    let name_mentions_compose =
+        path.file_name().is_some_and(|name| name.to_string_lossy().contains("compose"));
+    let is_compose_key = |line: &str| line.starts_with("services:") || line.starts_with("include:");
+    if name_mentions_compose && text.lines().any(is_compose_key) {
+        return true;
+    }
+
+    has_default_name(path) && text.contains("services") && !text.contains("apiVersion")
+}
+
+/// Returns the override file, such as `compose.override.yaml`, that Docker Compose reads by default
+/// after this file.
+pub(crate) fn override_of(file: &Path, root: &Root) -> Option<PathBuf> {
+    if !file.under(root).is_file() || !has_default_name(file) {
+        return None;
+    }
+    DEFAULT_NAMES
+        .iter()
+        .map(|name| file.with_file_name(name.replace('.', ".override.")))
+        .find(|candidate| candidate.under(root).is_file())
+}
+
+/// Returns the files that Docker Compose reads for a folder or a file. An override file comes after
+/// the file that it overrides.
+pub(crate) fn files_of(path: &Path, root: &Root) -> Vec<PathBuf> {
+    let mut paths: Vec<PathBuf> = Vec::new();
+    if path.under(root).is_dir() {
+        let mut candidates = DEFAULT_NAMES.iter().map(|name| path.join(name));
+        let Some(base) = candidates.find(|file| file.under(root).is_file()) else {
+            return Vec::new();
+        };
+        paths.push(base.clone());
+        paths.extend(override_of(&base, root));
+    } else {
+        paths.extend(overridden_by(path, root));
+        paths.push(path.to_owned());
+    }
+    paths.iter().map(|file| files::normal(file)).collect()
+}
+
+/// Returns the file that `file` overrides by default, or `None` if it is not an override file.
+fn overridden_by(file: &Path, root: &Root) -> Option<PathBuf> {
+    DEFAULT_NAMES
+        .iter()
+        .map(|name| file.with_file_name(name))
+        .find(|base| override_of(base, root).as_deref() == Some(file))
+}
+
+/// The names of the services in one Compose file.
 #[derive(Default)]
 pub(in crate::manifest) struct ServiceNames {
+    /// The services that the file defines completely.
     pub(in crate::manifest) defined: BTreeSet<String>,
-    /// Those that it only changes, so that it needs a base.
+    /// The services that the file only changes, so that it needs a base file.
     pub(in crate::manifest) changed: BTreeSet<String>,
-    /// It includes files, which may define any service.
+    /// Whether the file includes other files, which may define any service.
     pub(in crate::manifest) includes: bool,
 }
 
 impl ServiceNames {
-    /// Loading the project reports a file that cannot be read.
+    /// Reads the names from a file. An unreadable file has none: loading the project reports the
+    /// error.
     pub(in crate::manifest) fn of(file: &Path, root: &Root) -> Self {
         let Ok(file) = File::read(file, root) else { return Self::default() };
-        let is_whole = |service: &Value| {
-            ["image", "build", "extends", "provider"].iter().any(|field| !service[field].is_null())
-        };
+
         let defined: BTreeSet<String> = file
             .services()
-            .filter(|(_, service)| is_whole(service))
+            .filter(|(_, service)| is_complete_definition(service))
             .map(|(name, _)| name.clone())
             .collect();
         let includes = file.documents.iter().any(|document| document.at("/include").is_some());
-        let changed = file
-            .services()
-            .map(|(name, _)| name.clone())
-            .filter(|name| !includes && !defined.contains(name))
-            .collect();
+        let changed = if includes {
+            BTreeSet::new()
+        } else {
+            let names = file.services().map(|(name, _)| name.clone());
+            names.filter(|name| !defined.contains(name)).collect()
+        };
         Self { defined, changed, includes }
     }
 }
 
-/// Whether a file has only services of another one and publishes no port, so that it is of no use
-/// alone.
-pub(in crate::manifest) fn only_changes(file: &Path, base: &Path, root: &Root) -> bool {
-    let [Ok(own), Ok(base)] = [file, base].map(|path| File::read(path, root)) else { return false };
-    let of_base: BTreeSet<&String> = base.services().map(|(name, _)| name).collect();
-    own.services().all(|(name, service)| of_base.contains(name) && service["ports"].is_null())
+/// Whether a service says what it runs, so that it does not need a base file.
+fn is_complete_definition(service: &Value) -> bool {
+    ["image", "build", "extends", "provider"].iter().any(|field| !service[field].is_null())
 }
 
-/// The files that `COMPOSE_FILE` in the `.env` beside a file names, if they all exist.
+/// Whether `file` has only services of `base` and publishes no port, so that it is of no use alone.
+pub(in crate::manifest) fn only_changes(file: &Path, base: &Path, root: &Root) -> bool {
+    let (Ok(file), Ok(base)) = (File::read(file, root), File::read(base, root)) else {
+        return false;
+    };
+    let base_names: BTreeSet<&String> = base.services().map(|(name, _)| name).collect();
+    file.services().all(|(name, service)| base_names.contains(name) && service["ports"].is_null())
+}
+
+/// Returns the files that `COMPOSE_FILE` names in the `.env` next to `file`. Returns `None` if the
+/// variable is not set, or if one of the files is missing or outside the repository.
 pub(in crate::manifest) fn chosen_by_env(file: &Path, trust: &Trust) -> Option<Vec<PathBuf>> {
-    // Loading the project reports a file that is refused.
+    // An error in the `.env` is reported when the project is loaded.
     let variables = Environment::new(Guard::default(), trust)
         .of_project(&[file.with_file_name(".env")], &Variables::new(), None)
         .ok()?;
+
+    let names = variables.get("COMPOSE_FILE")?;
     let separator = variables.get("COMPOSE_PATH_SEPARATOR").map_or(":", String::as_str);
-    let chosen: Vec<PathBuf> = variables
-        .get("COMPOSE_FILE")?
-        .split(separator)
-        .map(|name| file.with_file_name("").join(name))
-        .collect();
-    chosen
-        .iter()
-        .all(|file| file.under(trust.root()).is_file() && trust.is_inside(file))
-        .then_some(chosen)
+    let folder = file.with_file_name("");
+    let chosen: Vec<PathBuf> = names.split(separator).map(|name| folder.join(name)).collect();
+
+    let are_usable =
+        chosen.iter().all(|file| file.under(trust.root()).is_file() && trust.is_inside(file));
+    are_usable.then_some(chosen)
 }
 
-/// Whether a service has a Redis image that the Compose files need not name: by a variable, or by
-/// its Dockerfile.
+/// Whether a service of the project has a Redis image. This also finds an image that the Compose
+/// files do not name, because it comes from a variable or a Dockerfile.
 pub(in crate::manifest) fn has_redis_image(paths: &[PathBuf], trust: &Trust) -> bool {
-    let Some(Ok(Resolved { project, .. })) =
-        paths.first().map(|first| resolve(paths, &first.with_file_name(""), trust))
-    else {
+    let Some(first) = paths.first() else { return false };
+    let Ok(Resolved { project, .. }) = resolve(paths, &first.with_file_name(""), trust) else {
         return false;
     };
     map(&project.model, "/services").values().any(|service| {
@@ -150,56 +176,68 @@ pub(in crate::manifest) fn has_redis_image(paths: &[PathBuf], trust: &Trust) -> 
     })
 }
 
-/// The paths that the services of a file mount, except those that hold the project itself.
+/// Returns the relative paths that the services of a file mount, except those that contain the file
+/// itself.
 pub(in crate::manifest) fn mounted_folders(file: &Path, trust: &Trust) -> Vec<PathBuf> {
-    let Ok(Resolved { project, .. }) = resolve(&[file.to_owned()], &file.with_file_name(""), trust)
-    else {
+    let folder = file.with_file_name("");
+    let Ok(Resolved { project, .. }) = resolve(&[file.to_owned()], &folder, trust) else {
         return Vec::new();
     };
-    let mounts =
-        map(&project.model, "/services").values().flat_map(|service| list(service, "/volumes"));
-    let paths = mounts
+
+    map(&project.model, "/services")
+        .values()
+        .flat_map(|service| list(service, "/volumes"))
         .map(|mount| text(mount, "/source"))
-        .filter(|path| path.starts_with('.'))
-        .map(|path| files::normal(&project.path(path)));
-    paths.filter(|path| !files::normal(file).starts_with(path)).collect()
+        .filter(|source| source.starts_with('.'))
+        .map(|source| files::normal(&project.path(source)))
+        .filter(|path| !files::normal(file).starts_with(path))
+        .collect()
 }
 
-/// The Compose files that a project includes or extends, and all other files that its Redis is made
-/// from.
+/// Returns the files of a project: `paths`, the Compose files that they include or extend, and all
+/// other files that its Redis is made from.
 pub(in crate::manifest) fn sources(paths: &[PathBuf], trust: &Trust) -> BTreeSet<PathBuf> {
+    let mut source_paths: BTreeSet<PathBuf> = paths.iter().cloned().collect();
     let folder = paths.first().map(|first| first.with_file_name("")).unwrap_or_default();
-    let mut all: BTreeSet<PathBuf> = paths.iter().cloned().collect();
-    let Ok(Resolved { project, files: read, .. }) = resolve(paths, &folder, trust) else {
-        return all;
+    let Ok(Resolved { project, files: files_read, .. }) = resolve(paths, &folder, trust) else {
+        return source_paths;
     };
-    all.extend(read);
-    all.extend(
-        map(&project.model, "/services")
-            .values()
-            .filter_map(|service| project.redis_build(service))
-            .flat_map(|build| build.files),
-    );
-    let services = map(&project.model, "/services").iter().filter(|(name, service)| {
-        is_redis_service(name, service) || project.redis_build(service).is_some()
-    });
-    let mounted = services
-        .flat_map(|(_, service)| list(service, "/volumes"))
-        .map(|mount| text(mount, "/source"));
-    let given = ["/configs", "/secrets"]
-        .into_iter()
-        .flat_map(|kind| map(&project.model, kind).values())
-        .map(|entry| text(entry, "/file"));
-    for named in
-        mounted.chain(given).filter(|path| path.starts_with('.')).map(|path| project.path(path))
-    {
-        let within = trust.root().entries(&named).into_iter().flatten();
-        all.extend(
-            within
-                .chain([named])
-                .filter(|path| path.under(trust.root()).is_file())
-                .map(|path| files::normal(&path)),
-        );
+    source_paths.extend(files_read);
+
+    for service in map(&project.model, "/services").values() {
+        if let Some(build) = project.redis_build(service) {
+            source_paths.extend(build.files);
+        }
     }
-    all
+
+    // Of a mounted folder, the files directly inside it count.
+    for mounted in mounted_sources(&project) {
+        let mut candidates = trust.root().entries(&mounted).unwrap_or_default();
+        candidates.push(mounted);
+        for path in candidates {
+            if path.under(trust.root()).is_file() {
+                source_paths.insert(files::normal(&path));
+            }
+        }
+    }
+    source_paths
+}
+
+/// Returns the relative paths that the Redis services mount, and those of all configs and secrets.
+fn mounted_sources(project: &Project) -> Vec<PathBuf> {
+    let mut written = Vec::new();
+    for (name, service) in map(&project.model, "/services") {
+        if is_redis_service(name, service) || project.redis_build(service).is_some() {
+            written.extend(list(service, "/volumes").iter().map(|mount| text(mount, "/source")));
+        }
+    }
+    for section in ["/configs", "/secrets"] {
+        written.extend(map(&project.model, section).values().map(|entry| text(entry, "/file")));
+    }
+
+    written
+        .into_iter()
+        .filter(|path| path.starts_with('.'))
+        .map(|path| project.path(path))
+        .collect()
 }

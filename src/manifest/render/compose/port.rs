@@ -1,75 +1,117 @@
-//! A port of a service, in each of its forms.
+//! Parses the entries of a service's `ports` and `expose`, in their short and long forms.
 
-use crate::manifest::object::workload::number;
+use crate::manifest::object::{json::list, workload::number};
 use serde_json::Value;
 
 /// A port that a service publishes on its host.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Port {
-    /// In the container.
+    /// The port in the container.
     pub(super) target: u16,
-    /// On the host, as it is written; the target where the host chooses.
+    /// The port on the host, as it is written. If the host chooses one, this equals `target`.
     pub(super) published: String,
     /// `TCP` or `UDP`.
     pub(super) protocol: String,
-    /// Other machines reach it.
+    /// Whether other machines can reach the port.
     pub(super) is_open: bool,
 }
 
 impl Port {
-    /// The ports of an entry, which may be a range such as `7000-7002:6379-6381`.
+    /// Returns all ports of an entry, which may be a range such as `7000-7002:6379-6381`. An
+    /// invalid entry has none.
     pub(super) fn all(entry: &Value) -> Vec<Self> {
-        Self::of(entry)
-            .map(|port| vec![port])
-            .or_else(|| Self::range(entry.as_str()?))
-            .unwrap_or_default()
+        if let Some(port) = Self::of(entry) {
+            return vec![port];
+        }
+        entry.as_str().and_then(Self::parse_range).unwrap_or_default()
     }
 
-    /// `tcp-6379`.
+    /// Returns a name for the port in Kubernetes, such as `tcp-6379`.
     pub(super) fn name(&self) -> String {
         format!("{}-{}", self.protocol.to_lowercase(), self.target)
     }
 
-    fn range(text: &str) -> Option<Vec<Self>> {
+    fn parse_range(text: &str) -> Option<Vec<Self>> {
+        // `7000-7002:6379-6381` is split into `7000-7002:6379`, which parses as one port, and
+        // `6381`.
         let (ports, protocol) = text.split_once('/').unwrap_or((text, ""));
-        let (start, last) = ports.rsplit_once('-')?;
+        let (start, last_target) = ports.rsplit_once('-')?;
         let first = Self::of(&format!("{start}/{protocol}").into())?;
-        let published: u32 = first.published.split('-').next()?.parse().ok()?;
-        let port = |target: u16| {
-            let published = published.saturating_add((target - first.target).into()).to_string();
-            Self { target, published, protocol: first.protocol.clone(), is_open: first.is_open }
-        };
-        Some((first.target..=last.parse().ok()?).map(port).collect())
+        let first_published: u32 = first.published.split('-').next()?.parse().ok()?;
+        let last_target: u16 = last_target.parse().ok()?;
+
+        let mut range = Vec::new();
+        for target in first.target..=last_target {
+            let offset = u32::from(target - first.target);
+            range.push(Self {
+                target,
+                published: first_published.saturating_add(offset).to_string(),
+                protocol: first.protocol.clone(),
+                is_open: first.is_open,
+            });
+        }
+        Some(range)
     }
 
-    /// `6379:6379`, `127.0.0.1:6379:6379/tcp`, or the fields by their names; `None` for a range.
+    /// Parses an entry with a single port: `6379:6379`, `127.0.0.1:6379:6379/tcp`, or the long form
+    /// with named fields. Returns `None` for a range.
     pub(super) fn of(entry: &Value) -> Option<Self> {
-        let (address, published, target, protocol) = if entry.is_object() {
-            let field = |name: &str| {
-                entry[name].as_str().map_or_else(|| entry[name].to_string(), ToOwned::to_owned)
-            };
-            let given =
-                |name: &str| if entry[name].is_null() { String::new() } else { field(name) };
-            (given("host_ip"), given("published"), number(&entry["target"])?, given("protocol"))
+        let fields = if entry.is_object() {
+            PortFields::from_long_form(entry)?
         } else {
-            let text = entry.as_str().map_or_else(|| entry.to_string(), ToOwned::to_owned);
-            let (ports, protocol) = text.split_once('/').unwrap_or((&text, ""));
-            let mut parts = ports.rsplitn(3, ':');
-            let target = parts.next()?.parse().ok()?;
-            let published = parts.next().unwrap_or_default().to_owned();
-            (
-                parts.next().unwrap_or_default().trim_matches(['[', ']']).to_owned(),
-                published,
-                target,
-                protocol.to_owned(),
-            )
+            PortFields::from_short_form(&as_text(entry))?
         };
-        let is_open =
-            !address.starts_with("127.") && !matches!(address.as_str(), "::1" | "localhost");
+        let PortFields { host_ip, published, target, protocol } = fields;
+
+        let is_loopback =
+            host_ip.starts_with("127.") || matches!(host_ip.as_str(), "::1" | "localhost");
         let published = if published.is_empty() { target.to_string() } else { published };
         let protocol = if protocol.is_empty() { "TCP".to_owned() } else { protocol.to_uppercase() };
-        Some(Self { target, published, protocol, is_open })
+        Some(Self { target, published, protocol, is_open: !is_loopback })
     }
+}
+
+/// The parts of an entry as they are written. A part that is left out is empty.
+struct PortFields {
+    host_ip: String,
+    published: String,
+    target: u16,
+    protocol: String,
+}
+
+impl PortFields {
+    fn from_long_form(entry: &Value) -> Option<Self> {
+        Some(Self {
+            host_ip: as_text(&entry["host_ip"]),
+            published: as_text(&entry["published"]),
+            target: number(&entry["target"])?,
+            protocol: as_text(&entry["protocol"]),
+        })
+    }
+
+    /// Parses `[[HOST_IP:]PUBLISHED:]TARGET[/PROTOCOL]`.
+    fn from_short_form(text: &str) -> Option<Self> {
+        let (ports, protocol) = text.split_once('/').unwrap_or((text, ""));
+        let mut parts = ports.rsplitn(3, ':');
+        let target = parts.next()?.parse().ok()?;
+        let published = parts.next().unwrap_or_default().to_owned();
+        let host_ip = parts.next().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        Some(Self { host_ip, published, target, protocol: protocol.to_owned() })
+    }
+}
+
+/// Returns a string without its quotes, an empty text for null, and any other value as JSON.
+fn as_text(value: &Value) -> String {
+    match value {
+        Value::Null => String::new(),
+        Value::String(text) => text.clone(),
+        other => other.to_string(),
+    }
+}
+
+/// Returns the entries of a service's `ports`, followed by those of its `expose`.
+pub(super) fn port_entries(service: &Value) -> impl Iterator<Item = &Value> {
+    list(service, "/ports").iter().chain(list(service, "/expose"))
 }
 
 #[cfg(test)]

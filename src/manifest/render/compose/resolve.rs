@@ -1,5 +1,5 @@
-//! Makes one model of a project's files, as `docker compose config` does. What a checkout lacks
-//! gets a stand-in.
+//! Merges the files of a project into one model, as `docker compose config` does. Variables and env
+//! files that a checkout lacks are replaced by stand-in values.
 //!
 //! Each document goes through Compose's steps in Compose's order: variables, long forms, `include`,
 //! `extends`, merging.
@@ -42,98 +42,135 @@ use std::{
 pub(super) struct Resolved {
     pub(super) project: Project,
     pub(super) remarks: Remarks,
-    /// Everything that was read.
+    /// All Compose files and env files that were read.
     pub(super) files: BTreeSet<PathBuf>,
 }
 
-/// The top project or an included one.
+/// The inputs of the top-level project, or of a project that it includes.
 #[derive(PartialEq, Eq, Hash)]
-struct Part {
+struct ProjectPart {
     files: Vec<PathBuf>,
-    /// Where its relative paths begin.
+    /// The folder that relative paths start from.
     folder: PathBuf,
     variables: Variables,
 }
 
-/// Services that others may extend.
-struct Document {
+/// A YAML document with its variables filled in, its fields in their long forms, and its paths
+/// relative to the top-level project.
+struct ExpandedDocument {
     file: PathBuf,
     content: Value,
     /// The fields with `!reset` or `!override`.
     tags: Value,
 }
 
-/// The state of following `extends` within one part.
-struct Bases<'p> {
+/// The files that `extends` refers to within one [`ProjectPart`].
+struct BaseFiles<'p> {
+    /// The variables of the part, which also apply to these files.
     variables: &'p Variables,
-    by_file: HashMap<PathBuf, Rc<Document>>,
+    expanded: HashMap<PathBuf, Rc<ExpandedDocument>>,
 }
 
+/// The service at the start of a chain of `extends`. Problems in the chain are reported for it.
+struct ExtendingService<'s> {
+    name: &'s str,
+    /// The location of its `extends`.
+    place: Place,
+}
+
+/// The result of looking for a file that `include` or `extends` names.
+enum ReferencedFile {
+    Found(PathBuf),
+    /// The file is missing or remote. The message says which, and what to do.
+    Unavailable(String),
+}
+
+/// The state of one pass over the files of a project.
 struct Resolver {
     project: Project,
     environment: Environment,
-    /// The variables of the top project.
+    /// The variables of the top-level project.
     variables: Variables,
+    /// The values for unset variables. Empty in the first pass.
     stand_ins: Variables,
-    parsed: HashMap<PathBuf, Arc<File>>,
-    included: HashMap<Part, Value>,
+    parsed_files: HashMap<PathBuf, Arc<File>>,
+    /// The model of each included project, so that it is resolved only once.
+    included_models: HashMap<ProjectPart, Value>,
     guard: Guard,
 }
 
-/// Resolves files as `-f A -f B` does.
+/// Resolves files as `docker compose -f A -f B` does.
 pub(super) fn resolve(
     paths: &[PathBuf],
     folder: &Path,
     trust: &Trust,
 ) -> Result<Resolved, ManifestError> {
-    // The first reading finds the unset variables, because a stand-in depends on every use of its
+    // The first pass finds the unset variables, because a stand-in depends on every use of its
     // variable.
     let mut resolver = Resolver::new(trust).read(paths, folder)?;
-    let (mut unset, mut remarks, mut files) =
-        (std::mem::take(&mut resolver.project.unset), Remarks::new(), BTreeSet::new());
-    if let Some(first) = unset.keys().next() {
-        let sample = resolver.samples()?;
+    let mut unset = std::mem::take(&mut resolver.project.unset);
+    let mut remarks = Remarks::new();
+    let mut files = BTreeSet::new();
+
+    if let Some(first_unset) = unset.keys().next() {
+        let samples = resolver.read_samples()?;
         let stand_ins = unset
             .iter()
-            .map(|(name, usages)| (name.clone(), unset::stand_in(name, usages, sample.get(name))))
+            .map(|(name, usages)| (name.clone(), unset::stand_in(name, usages, samples.get(name))))
             .collect();
-        let remedy = if trust.is_confined() {
-            "pass them with --env"
-        } else {
-            "set them in the environment or in .env"
-        };
-        let names = unset.keys().cloned().collect::<Vec<_>>().join(", ");
-        remarks.push((
-            resolver.project.written.place_of_variable(first),
-            format!("stand-ins replace the unset variables {names}; {remedy}"),
-        ));
-        unset.retain(|name, _| sample.get(name).is_none_or(String::is_empty));
+
+        let names: Vec<&str> = unset.keys().map(String::as_str).collect();
+        let place = resolver.project.written.place_of_variable(first_unset);
+        remarks.push((place, stand_in_message(&names, trust)));
+
+        // A variable that has a value in a sample no longer counts as unset.
+        unset.retain(|name, _| samples.get(name).is_none_or(String::is_empty));
+
         files = resolver.environment.files;
-        resolver = Resolver { stand_ins, parsed: resolver.parsed, ..Resolver::new(trust) }
-            .read(paths, folder)?;
+        let second_pass =
+            Resolver { stand_ins, parsed_files: resolver.parsed_files, ..Resolver::new(trust) };
+        resolver = second_pass.read(paths, folder)?;
         unset.append(&mut resolver.project.unset);
     }
-    resolver.read_env_files()?;
-    resolver.admit_mounted_files()?;
+
+    resolver.read_service_env_files()?;
+    resolver.check_config_and_secret_files()?;
+
     remarks.extend(resolver.environment.remarks());
-    files.extend(resolver.parsed.into_keys().chain(resolver.environment.files));
+    files.extend(resolver.parsed_files.into_keys().chain(resolver.environment.files));
     Ok(Resolved { project: Project { unset, ..resolver.project }, remarks, files })
 }
 
-fn absolute(path: &Path, root: &Root) -> PathBuf {
-    files::normal(&std::path::absolute(Path::new(".").join(path).under(root)).unwrap_or_default())
+fn stand_in_message(unset_names: &[&str], trust: &Trust) -> String {
+    let remedy = if trust.is_confined() {
+        "pass them with --env"
+    } else {
+        "set them in the environment or in .env"
+    };
+    let names = unset_names.join(", ");
+    format!("stand-ins replace the unset variables {names}; {remedy}")
 }
 
-/// A copy that counts against the size budget.
-fn copy(value: &Value, place: &Place, guard: &Guard) -> Result<Value, ManifestError> {
-    let mut open = vec![value];
-    while let Some(next) = open.pop() {
-        let bytes = text(next, "").len() + map(next, "").keys().map(String::len).sum::<usize>();
-        guard
-            .spend(Cost::Values, 1)
-            .and_then(|()| guard.spend(Cost::Content, bytes))
-            .map_err(|refused| refused.at(place.clone()))?;
-        open.extend(list(next, "").iter().chain(map(next, "").values()));
+fn absolute(path: &Path, root: &Root) -> PathBuf {
+    let under_root = Path::new(".").join(path).under(root);
+    files::normal(&std::path::absolute(under_root).unwrap_or_default())
+}
+
+/// Clones a value, and counts its size against the budget of `guard`.
+fn clone_within_budget(
+    value: &Value,
+    place: &Place,
+    guard: &Guard,
+) -> Result<Value, ManifestError> {
+    let mut pending = vec![value];
+    while let Some(next) = pending.pop() {
+        let key_bytes: usize = map(next, "").keys().map(String::len).sum();
+        let bytes = text(next, "").len() + key_bytes;
+        guard.spend(Cost::Values, 1).map_err(|refused| refused.at(place.clone()))?;
+        guard.spend(Cost::Content, bytes).map_err(|refused| refused.at(place.clone()))?;
+
+        pending.extend(list(next, ""));
+        pending.extend(map(next, "").values());
     }
     Ok(value.clone())
 }
@@ -146,48 +183,57 @@ impl Resolver {
             environment: Environment::new(guard.clone(), trust),
             variables: Variables::new(),
             stand_ins: Variables::new(),
-            parsed: HashMap::new(),
-            included: HashMap::new(),
+            parsed_files: HashMap::new(),
+            included_models: HashMap::new(),
             guard,
         }
     }
 
+    /// Makes one pass over the files, and stores the model in `self.project`.
     fn read(mut self, paths: &[PathBuf], folder: &Path) -> Result<Self, ManifestError> {
-        folder.clone_into(&mut self.project.folder);
-        let written = paths.iter().map(|path| self.parse(path)).collect::<Result<Vec<_>, _>>()?;
+        self.project.folder = folder.to_owned();
+        let parsed = paths.iter().map(|path| self.parse(path)).collect::<Result<Vec<_>, _>>()?;
+
         self.project.env_files.push(folder.join(".env"));
         self.variables =
             self.environment.of_project(&self.project.env_files, &Variables::new(), None)?;
-        let naming = written
+
+        let last_named_document = parsed
             .iter()
             .flat_map(|file| &file.documents)
             .rfind(|document| !document.json["name"].is_null());
-        let name = self.name(naming.map(Arc::as_ref))?;
+        let name = self.choose_name(last_named_document.map(Arc::as_ref))?;
         self.variables.insert(PROJECT_NAME.into(), name.clone());
-        let top = Part {
+
+        let top_level = ProjectPart {
             files: paths.to_vec(),
             folder: folder.to_owned(),
             variables: self.variables.clone(),
         };
-        self.project.model = self.part(&top, &self.guard.clone())?;
+        self.project.model = self.resolve_part(&top_level, &self.guard.clone())?;
         self.project.model["name"] = name.into();
+
         self.project.incomplete = unset::incomplete(&self.project.model);
         self.project.unset = unset::take_usages(&mut self.project.model);
         self.project.unset.retain(|name, _| !self.stand_ins.contains_key(name));
         Ok(self)
     }
 
+    /// Returns a parsed file, from the cache if possible.
     fn parse(&mut self, path: &Path) -> Result<Arc<File>, ManifestError> {
-        let file = self
-            .parsed
-            .remove(path)
-            .map_or_else(|| File::read(path, self.project.trust.root()).map(Arc::new), Ok)?;
+        let file = match self.parsed_files.remove(path) {
+            Some(file) => file,
+            None => Arc::new(File::read(path, self.project.trust.root())?),
+        };
+
+        // The cache outlives a pass, so it does not show whether this pass has seen the file.
         if self.guard.is_first_visit(("parsed", path)) {
             self.project.trust.note_compose_variables(&file.text);
             self.environment.read_process();
             self.project.written.files.push(Arc::clone(&file));
         }
-        self.parsed.insert(path.to_owned(), Arc::clone(&file));
+
+        self.parsed_files.insert(path.to_owned(), Arc::clone(&file));
         Ok(file)
     }
 
@@ -199,319 +245,391 @@ impl Resolver {
         }
     }
 
-    /// The project's name: from the variable, else from the last document with a `name`, else from
-    /// the folder.
-    fn name(&mut self, naming: Option<&Object>) -> Result<String, ManifestError> {
-        let mut field = json!({ "name": naming.map(|document| &document.json["name"]) });
+    /// Returns the name of the project, and records whether the user chose it.
+    ///
+    /// The sources are, in this order: `COMPOSE_PROJECT_NAME`, the `name` of `named_document`, the
+    /// sample of a missing `.env`, and the folder.
+    fn choose_name(&mut self, named_document: Option<&Object>) -> Result<String, ManifestError> {
+        let mut field = json!({ "name": named_document.map(|document| &document.json["name"]) });
         self.filler(&self.variables).fill(&mut field);
-        let variable = lookup(&[&self.environment.process, &self.variables], PROJECT_NAME).cloned();
-        let usable = |name: Option<String>| {
-            name.map(|name| project_name(&name)).filter(|name| !name.is_empty())
-        };
-        let given = usable(variable).or_else(|| usable(Some(scalar(&field["name"]))));
-        self.project.is_named = given.is_some();
-        let of_sample = if given.is_none() && self.environment.files.is_empty() {
-            self.samples()?.remove(PROJECT_NAME)
-        } else {
-            None
-        };
-        let of_folder = || {
-            project_name(
-                &absolute(&self.project.folder, self.project.trust.root())
-                    .file_name()
-                    .unwrap_or_default()
-                    .to_string_lossy(),
-            )
-        };
-        Ok(given.or(usable(of_sample)).unwrap_or_else(of_folder))
-    }
 
-    /// The samples of the env files of all parts. The top project's outweighs the others.
-    fn samples(&mut self) -> Result<Variables, ManifestError> {
-        let mut all = Variables::new();
-        for file in self.project.env_files.iter().rev() {
-            all.extend(self.environment.sample_of(file, &self.variables)?);
+        let chosen = lookup(&[&self.environment.process, &self.variables], PROJECT_NAME)
+            .and_then(|name| usable_project_name(name))
+            .or_else(|| usable_project_name(&scalar(&field["name"])));
+        self.project.is_named = chosen.is_some();
+        if let Some(name) = chosen {
+            return Ok(name);
         }
-        Ok(all)
+
+        if self.environment.files.is_empty() {
+            let in_sample = self.read_samples()?.remove(PROJECT_NAME).unwrap_or_default();
+            if let Some(name) = usable_project_name(&in_sample) {
+                return Ok(name);
+            }
+        }
+
+        let folder = absolute(&self.project.folder, self.project.trust.root());
+        Ok(project_name(&folder.file_name().unwrap_or_default().to_string_lossy()))
     }
 
-    fn part(&mut self, part: &Part, guard: &Guard) -> Result<Value, ManifestError> {
-        let (mut model, mut bases) =
-            (json!({}), Bases { variables: &part.variables, by_file: HashMap::new() });
-        for file in &part.files {
-            for source in &self.parse(file)?.documents {
-                let mut document = self.document(source, &part.folder, &part.variables)?;
-                for (index, entry) in
-                    list(&document.content["include"].take(), "").iter().enumerate()
-                {
-                    document.import(self.include(
-                        entry,
-                        &part.variables,
-                        &source.place_of(&format!("/include/{index}")),
-                        guard,
-                    )?);
-                }
-                let mut own = document.content.clone();
-                for (name, service) in entries_mut(&mut own, "services")
-                    .filter(|(_, service)| service["extends"].is_object())
-                {
-                    let place =
-                        source.place_of(&format!("{}/extends", pointer::join("/services", name)));
-                    *service = self.extended(name, &document, (name, &place), &mut bases, guard)?;
-                }
+    /// Returns the variables in the sample env files of all parts. Those of the top-level project
+    /// take precedence.
+    fn read_samples(&mut self) -> Result<Variables, ManifestError> {
+        let mut samples = Variables::new();
+        for file in self.project.env_files.iter().rev() {
+            samples.extend(self.environment.sample_of(file, &self.variables)?);
+        }
+        Ok(samples)
+    }
+
+    /// Returns the merged model of all documents of a part.
+    fn resolve_part(&mut self, part: &ProjectPart, guard: &Guard) -> Result<Value, ManifestError> {
+        let mut model = json!({});
+        let mut bases = BaseFiles { variables: &part.variables, expanded: HashMap::new() };
+        for path in &part.files {
+            let file = self.parse(path)?;
+            for source in &file.documents {
+                let mut document = self.expand_document(source, &part.folder, &part.variables)?;
+                self.apply_includes(&mut document, source, &part.variables, guard)?;
+                let content = self.apply_extends(&document, source, &mut bases, guard)?;
+
                 reset(&mut model, &document.tags);
-                merge(&[], &mut model, own);
+                merge(&[], &mut model, content);
                 self.project.written.add(source);
             }
         }
-        let context = json!(format!("./{}", self.way_to(&part.folder).display()));
+
+        let default_context = json!(format!("./{}", self.relative_path(&part.folder).display()));
         visit(&mut model, "services/*/build", &mut |build| {
             if build["context"].is_null() {
-                build["context"] = context.clone();
+                build["context"] = default_context.clone();
             }
         });
         Ok(model)
     }
 
-    fn way_to(&self, folder: &Path) -> PathBuf {
-        files::relative(
-            &absolute(&self.project.folder, self.project.trust.root()),
-            &absolute(folder, self.project.trust.root()),
-        )
+    /// Returns the path from the folder of the top-level project to `folder`.
+    fn relative_path(&self, folder: &Path) -> PathBuf {
+        let root = self.project.trust.root();
+        files::relative(&absolute(&self.project.folder, root), &absolute(folder, root))
     }
 
-    /// A document with its variables filled in, its fields in their long forms, and its paths
-    /// relative to the top project.
-    fn document(
+    /// Expands a document whose relative paths start from `folder`.
+    fn expand_document(
         &self,
         source: &Object,
         folder: &Path,
         variables: &Variables,
-    ) -> Result<Document, ManifestError> {
-        let (file, filler) = (source.place.file.to_path_buf(), self.filler(variables));
-        let mut content = copy(&source.json, &Place::of_file(&file), &self.guard)?;
+    ) -> Result<ExpandedDocument, ManifestError> {
+        let file = source.place.file.to_path_buf();
+        let mut content = clone_within_budget(&source.json, &Place::of_file(&file), &self.guard)?;
         let tags = take_tags(&mut content);
         if !content.is_object() {
             content = json!({});
         }
+
+        let filler = self.filler(variables);
         filler.fill(&mut content);
-        canonical::expand(&mut content, &self.way_to(folder));
+        canonical::expand(&mut content, &self.relative_path(folder));
         filler.pass_on(&mut content);
+
         self.guard.check().map_err(|refused| refused.at(Place::of_file(&file)))?;
-        Ok(Document { file, content, tags })
+        Ok(ExpandedDocument { file, content, tags })
     }
 
-    /// The file that a reference leads to, or why it cannot be read.
-    fn locate(
-        &self,
-        reference: &str,
-        place: &Place,
-    ) -> Result<Result<PathBuf, String>, ManifestError> {
+    /// Looks for the file that `include` or `extends` names at `place`. Fails if the run is not
+    /// allowed to read it.
+    fn locate(&self, reference: &str, place: &Place) -> Result<ReferencedFile, ManifestError> {
         if is_remote(reference) {
-            // The rest of a URL may hold a token.
-            let name = reference
-                .split(['?', '#'])
-                .next()
-                .and_then(|url| url.rsplit(['/', '@']).next())
-                .unwrap_or_default();
-            return Ok(Err(format!(
+            // Only the last segment is shown, because the rest of a URL may hold a token.
+            let without_query = reference.split(['?', '#']).next().unwrap_or_default();
+            let name = without_query.rsplit(['/', '@']).next().unwrap_or_default();
+            return Ok(ReferencedFile::Unavailable(format!(
                 "the remote file {name} is not downloaded: give the output of `docker compose \
                  config` instead"
             )));
         }
+
         let file = self.project.path(reference);
         admit(&file, place, &self.project.trust)?;
-        Ok(if file.under(self.project.trust.root()).is_file() {
-            Ok(file)
-        } else {
-            Err(format!("{} is not there: add it or correct the path", file.display()))
-        })
+        if !file.under(self.project.trust.root()).is_file() {
+            let reason = format!("{} is not there: add it or correct the path", file.display());
+            return Ok(ReferencedFile::Unavailable(reason));
+        }
+        Ok(ReferencedFile::Found(file))
     }
 
-    /// The model of one entry of `include`.
-    fn include(
+    /// Replaces the `include` of a document by the resources of the included projects.
+    fn apply_includes(
+        &mut self,
+        document: &mut ExpandedDocument,
+        source: &Object,
+        variables: &Variables,
+        guard: &Guard,
+    ) -> Result<(), ManifestError> {
+        let includes = document.content["include"].take();
+        for (index, entry) in list(&includes, "").iter().enumerate() {
+            let place = source.place_of(&format!("/include/{index}"));
+            let included = self.resolve_include(entry, variables, &place, guard)?;
+            document.import(included);
+        }
+        Ok(())
+    }
+
+    /// Returns the model of one entry of `include`, or null if none of its files is available.
+    fn resolve_include(
         &mut self,
         entry: &Value,
         outer: &Variables,
         place: &Place,
         guard: &Guard,
     ) -> Result<Value, ManifestError> {
-        let located = list(entry, "/path")
-            .iter()
-            .map(|path| self.locate(text(path, ""), place))
-            .collect::<Result<Vec<_>, _>>()?;
-        let files: Vec<PathBuf> = located.iter().flatten().cloned().collect();
-        let mut model = Value::Null;
-        if let Some(first) = files.first() {
-            let inner = guard
-                .follow(self.project.trust.root().real(first))
-                .map_err(|refused| refused.at(place.clone()))?;
-            let folder = entry["project_directory"]
-                .as_str()
-                .map_or_else(|| first.with_file_name(""), |path| self.project.path(path));
-            let part = Part {
-                variables: self.variables_of_part(entry, &folder, outer, place)?,
-                files,
-                folder,
-            };
-            let read = self.included.remove(&part).map_or_else(|| self.part(&part, &inner), Ok)?;
-            model = copy(&read, place, guard)?;
-            self.included.insert(part, read);
+        let mut files = Vec::new();
+        let mut problems = Vec::new();
+        for path in list(entry, "/path") {
+            match self.locate(text(path, ""), place)? {
+                ReferencedFile::Found(file) => files.push(file),
+                ReferencedFile::Unavailable(reason) => problems.push(reason),
+            }
         }
-        if let Some(reason) = located.into_iter().find_map(Result::err) {
-            let services = map(&model, "/services")
-                .keys()
-                .cloned()
-                .map(Some)
-                .chain(model.is_null().then_some(None));
-            self.project.unread.extend(services.map(|service| Unread {
-                service,
-                place: place.clone(),
-                reason: reason.clone(),
-            }));
+
+        let model = self.resolve_included_files(entry, files, outer, place, guard)?;
+
+        // An unavailable file may change any service of the included project.
+        if let Some(reason) = problems.first() {
+            if model.is_null() {
+                self.mark_unread(None, place, reason);
+            }
+            for name in map(&model, "/services").keys() {
+                self.mark_unread(Some(name.as_str()), place, reason);
+            }
         }
         Ok(model)
     }
 
-    fn variables_of_part(
+    /// Returns the model of the available `files` of an `include`, or null if there are none.
+    fn resolve_included_files(
+        &mut self,
+        entry: &Value,
+        files: Vec<PathBuf>,
+        outer: &Variables,
+        place: &Place,
+        guard: &Guard,
+    ) -> Result<Value, ManifestError> {
+        let Some(first) = files.first() else { return Ok(Value::Null) };
+        let inner_guard = guard
+            .follow(self.project.trust.root().real(first))
+            .map_err(|refused| refused.at(place.clone()))?;
+
+        let folder = match entry["project_directory"].as_str() {
+            Some(directory) => self.project.path(directory),
+            None => first.with_file_name(""),
+        };
+        let variables = self.included_variables(entry, &folder, outer, place)?;
+        let part = ProjectPart { files, folder, variables };
+
+        let model = match self.included_models.remove(&part) {
+            Some(model) => model,
+            None => self.resolve_part(&part, &inner_guard)?,
+        };
+        let copy = clone_within_budget(&model, place, guard)?;
+        self.included_models.insert(part, model);
+        Ok(copy)
+    }
+
+    /// Returns the variables of an included project. `outer` are those of the including project.
+    fn included_variables(
         &mut self,
         entry: &Value,
         folder: &Path,
         outer: &Variables,
         place: &Place,
     ) -> Result<Variables, ManifestError> {
-        let named: Vec<PathBuf> =
+        let mut env_files: Vec<PathBuf> =
             list(entry, "/env_file").iter().map(|path| self.project.path(text(path, ""))).collect();
-        let (files, named_at) =
-            if named.is_empty() { (vec![folder.join(".env")], None) } else { (named, Some(place)) };
-        let inherited = outer
+        let named_at = if env_files.is_empty() { None } else { Some(place) };
+        if env_files.is_empty() {
+            env_files.push(folder.join(".env"));
+        }
+
+        // Each included project gets a copy of the outer variables.
+        let copied_bytes = outer
             .iter()
             .map(|(name, value)| name.len() + value.len() + size_of::<[String; 2]>())
             .sum();
-        self.guard.spend(Cost::Content, inherited).map_err(|refused| refused.at(place.clone()))?;
-        let variables = self.environment.of_project(&files, outer, named_at)?;
-        self.project
-            .env_files
-            .extend(files.into_iter().filter(|file| self.guard.is_first_visit(("env", file))));
+        self.guard
+            .spend(Cost::Content, copied_bytes)
+            .map_err(|refused| refused.at(place.clone()))?;
+
+        let variables = self.environment.of_project(&env_files, outer, named_at)?;
+        for file in env_files {
+            if self.guard.is_first_visit(("env", &file)) {
+                self.project.env_files.push(file);
+            }
+        }
         Ok(variables)
     }
 
-    /// A service of a document over those that it extends. The chain begins with the service
-    /// `heir`, at `place`.
-    fn extended(
+    /// Records that a service cannot be read completely. `None` stands for a whole included
+    /// project.
+    fn mark_unread(&mut self, service: Option<&str>, place: &Place, reason: &str) {
+        self.project.unread.push(Unread {
+            service: service.map(str::to_owned),
+            place: place.clone(),
+            reason: reason.to_owned(),
+        });
+    }
+
+    /// Returns the content of a document, with each service merged over those that it extends.
+    fn apply_extends(
+        &mut self,
+        document: &ExpandedDocument,
+        source: &Object,
+        bases: &mut BaseFiles<'_>,
+        guard: &Guard,
+    ) -> Result<Value, ManifestError> {
+        let mut content = document.content.clone();
+        for (name, service) in entries_mut(&mut content, "services") {
+            let has_extends = service.get("extends").is_some_and(Value::is_object);
+            if has_extends {
+                let at = format!("{}/extends", pointer::join("/services", name));
+                let origin = ExtendingService { name, place: source.place_of(&at) };
+                *service = self.resolve_service(name, document, &origin, bases, guard)?;
+            }
+        }
+        Ok(content)
+    }
+
+    /// Returns the service `name` of a document, merged over the chain of services that it extends.
+    fn resolve_service(
         &mut self,
         name: &str,
-        document: &Document,
-        (heir, place): (&str, &Place),
-        bases: &mut Bases<'_>,
+        document: &ExpandedDocument,
+        origin: &ExtendingService<'_>,
+        bases: &mut BaseFiles<'_>,
         guard: &Guard,
     ) -> Result<Value, ManifestError> {
         let Some(service) = document.content["services"].get(name) else {
-            let words =
-                format!("{} has no service {name}: correct the name", document.file.display());
-            let may_be_included = self.project.unread.iter().any(|unread| unread.service.is_none());
-            self.project.unread.push(Unread {
-                service: Some(heir.into()),
-                place: place.clone(),
-                reason: words.clone(),
-            });
-            return if may_be_included {
-                Ok(json!({}))
-            } else {
-                Err(ManifestError::Compose { place: place.clone(), words })
-            };
+            return self.missing_base_service(name, document, origin);
         };
-        let mut service = copy(service, place, guard)?;
-        let Some(extends) = pointer::remove(&mut service, "/extends").filter(Value::is_object)
-        else {
+        let mut service = clone_within_budget(service, &origin.place, guard)?;
+        let extends = pointer::remove(&mut service, "/extends").unwrap_or_default();
+        if !extends.is_object() {
             return Ok(service);
-        };
-        let other = match extends["file"]
-            .as_str()
-            .map(|file| self.locate(file, place))
-            .transpose()?
-            .transpose()
-        {
-            Ok(file) => file.map(|file| self.base_file(file, bases)).transpose()?,
-            Err(reason) => {
-                self.project.unread.push(Unread {
-                    service: Some(heir.into()),
-                    place: place.clone(),
-                    reason,
-                });
-                service["extends"] = extends;
-                return Ok(service);
+        }
+
+        let mut other_document = None;
+        if let Some(reference) = extends["file"].as_str() {
+            match self.locate(reference, &origin.place)? {
+                ReferencedFile::Found(file) => {
+                    other_document = Some(self.expand_base_file(file, bases)?);
+                }
+                ReferencedFile::Unavailable(reason) => {
+                    self.mark_unread(Some(origin.name), &origin.place, &reason);
+                    service["extends"] = extends;
+                    return Ok(service);
+                }
             }
-        };
-        let (base, source) = (text(&extends, "/service"), other.as_deref().unwrap_or(document));
-        let inner = guard
-            .follow((self.project.trust.root().real(&source.file), base))
-            .map_err(|refused| refused.at(place.clone()))?;
-        let mut lower = self.extended(base, source, (heir, place), bases, &inner)?;
-        self.project.written.inherit(heir, &self.parsed[&source.file], base);
-        reset(&mut lower, &document.tags["services"][name]);
-        merge(&["services", name], &mut lower, service);
-        Ok(lower)
+        }
+        let base_document: &ExpandedDocument = other_document.as_deref().unwrap_or(document);
+        let base_name = text(&extends, "/service");
+
+        let inner_guard = guard
+            .follow((self.project.trust.root().real(&base_document.file), base_name))
+            .map_err(|refused| refused.at(origin.place.clone()))?;
+        let mut base =
+            self.resolve_service(base_name, base_document, origin, bases, &inner_guard)?;
+        let base_file = &self.parsed_files[&base_document.file];
+        self.project.written.inherit(origin.name, base_file, base_name);
+
+        reset(&mut base, &document.tags["services"][name]);
+        merge(&["services", name], &mut base, service);
+        Ok(base)
     }
 
-    /// The merged documents of a file that `extends` names. Compose does not follow its `include`.
-    fn base_file(
+    /// Handles an `extends` of a service that the document lacks. This is an error, unless an
+    /// unavailable `include` may define the service. In that case the base is empty.
+    fn missing_base_service(
+        &mut self,
+        name: &str,
+        document: &ExpandedDocument,
+        origin: &ExtendingService<'_>,
+    ) -> Result<Value, ManifestError> {
+        let reason = format!("{} has no service {name}: correct the name", document.file.display());
+        let may_be_included = self.project.unread.iter().any(|unread| unread.service.is_none());
+        self.mark_unread(Some(origin.name), &origin.place, &reason);
+
+        if may_be_included {
+            Ok(json!({}))
+        } else {
+            Err(ManifestError::Compose { place: origin.place.clone(), words: reason })
+        }
+    }
+
+    /// Returns the merged documents of a file that `extends` names. Compose does not follow the
+    /// `include` of such a file.
+    fn expand_base_file(
         &mut self,
         file: PathBuf,
-        bases: &mut Bases<'_>,
-    ) -> Result<Rc<Document>, ManifestError> {
-        if let Some(known) = bases.by_file.get(&file) {
-            return Ok(Rc::clone(known));
+        bases: &mut BaseFiles<'_>,
+    ) -> Result<Rc<ExpandedDocument>, ManifestError> {
+        if let Some(cached) = bases.expanded.get(&file) {
+            return Ok(Rc::clone(cached));
         }
-        let mut merged = Document { file: file.clone(), content: json!({}), tags: Value::Null };
-        for source in &self.parse(&file)?.documents {
-            let Document { content, tags, .. } =
-                self.document(source, &file.with_file_name(""), bases.variables)?;
-            reset(&mut merged.content, &tags);
-            merge(&[], &mut merged.content, content);
-            merged.tags = tags;
+
+        let parsed = self.parse(&file)?;
+        let folder = file.with_file_name("");
+        let mut merged =
+            ExpandedDocument { file: file.clone(), content: json!({}), tags: Value::Null };
+        for source in &parsed.documents {
+            let document = self.expand_document(source, &folder, bases.variables)?;
+            reset(&mut merged.content, &document.tags);
+            merge(&[], &mut merged.content, document.content);
+            merged.tags = document.tags;
         }
-        Ok(Rc::clone(bases.by_file.entry(file).or_insert(merged.into())))
+
+        let merged = Rc::new(merged);
+        bases.expanded.insert(file, Rc::clone(&merged));
+        Ok(merged)
     }
 
-    /// The env files of all services see the variables of the top project, also those of included
-    /// services.
-    fn read_env_files(&mut self) -> Result<(), ManifestError> {
+    /// Merges the `env_file` of each service into its `environment`. These files see the variables
+    /// of the top-level project, even for an included service.
+    fn read_service_env_files(&mut self) -> Result<(), ManifestError> {
         let Project { model, written, folder, .. } = &mut self.project;
-        for (name, service) in
-            entries_mut(model, "services").filter(|(_, service)| service["env_file"].is_array())
-        {
-            let place = written.place(&format!("/services/{name}/env_file"), "");
-            service["environment"] =
-                self.environment.of_service(service, folder, &self.variables, &place)?;
+        for (name, service) in entries_mut(model, "services") {
+            if service.get("env_file").is_some_and(Value::is_array) {
+                let place = written.place(&format!("/services/{name}/env_file"), "");
+                service["environment"] =
+                    self.environment.of_service(service, folder, &self.variables, &place)?;
+            }
         }
         Ok(())
     }
 
-    fn admit_mounted_files(&self) -> Result<(), ManifestError> {
-        for kind in ["/configs", "/secrets"] {
-            for (name, entry) in map(&self.project.model, kind) {
-                admit(
-                    &self.project.path(text(entry, "/file")),
-                    &self.project.written.place(&format!("{kind}/{name}/file"), ""),
-                    &self.project.trust,
-                )?;
+    /// Fails if the run is not allowed to read the file of a config or a secret.
+    fn check_config_and_secret_files(&self) -> Result<(), ManifestError> {
+        for section in ["/configs", "/secrets"] {
+            for (name, entry) in map(&self.project.model, section) {
+                let file = self.project.path(text(entry, "/file"));
+                let place = self.project.written.place(&format!("{section}/{name}/file"), "");
+                admit(&file, &place, &self.project.trust)?;
             }
         }
         Ok(())
     }
 }
 
-impl Document {
-    /// Lays the resources of an included project under the document's own, and under those of
-    /// earlier includes.
+impl ExpandedDocument {
+    /// Adds the resources of an included project. The document's own resources, and those of
+    /// earlier includes, override them.
     fn import(&mut self, mut included: Value) {
-        for kind in ["services", "volumes", "networks", "configs", "secrets", unset::USAGES] {
-            for (name, lower) in entries_mut(&mut included, kind) {
-                let at = pointer::join(&format!("/{kind}"), name);
+        for section in ["services", "volumes", "networks", "configs", "secrets", unset::USAGES] {
+            for (name, lower) in entries_mut(&mut included, section) {
+                let at = pointer::join(&format!("/{section}"), name);
                 if let Some(upper) = self.content.pointer_mut(&at) {
-                    reset(lower, &self.tags[kind][name]);
-                    merge(&[kind, name], lower, upper.take());
+                    reset(lower, &self.tags[section][name]);
+                    merge(&[section, name], lower, upper.take());
                 }
                 pointer::set(&mut self.content, &at, lower.take());
             }
@@ -519,10 +637,16 @@ impl Document {
     }
 }
 
-/// A text without what Docker Compose does not allow in the name of a project.
+/// Like [`project_name`], but returns `None` if no character is left.
+fn usable_project_name(text: &str) -> Option<String> {
+    let name = project_name(text);
+    if name.is_empty() { None } else { Some(name) }
+}
+
+/// Returns a text in lower case, without the characters that Docker Compose does not allow in the
+/// name of a project.
 pub(crate) fn project_name(text: &str) -> String {
-    let name = text
-        .to_lowercase()
-        .replace(|letter: char| !letter.is_ascii_alphanumeric() && !"_-".contains(letter), "");
+    let is_forbidden = |letter: char| !letter.is_ascii_alphanumeric() && !"_-".contains(letter);
+    let name = text.to_lowercase().replace(is_forbidden, "");
     name.trim_start_matches(['_', '-']).to_owned()
 }

@@ -1,4 +1,4 @@
-//! Gives a container the capabilities, groups and read-only root of its service.
+//! Gives a container the capabilities, groups and read-only root file system of its service.
 
 use super::{
     Project,
@@ -9,7 +9,8 @@ use super::{
 use crate::manifest::{Object, object::json::list, redis::roles::Redis};
 use serde_json::{Value, json};
 
-/// Compose takes `cap_chown` for `CHOWN`.
+/// Returns the capabilities in `cap_add` or `cap_drop` as Kubernetes spells them. Compose also
+/// accepts `cap_chown` for `CHOWN`.
 fn capabilities(service: &Value, field: &str) -> Vec<String> {
     list(&service[field], "")
         .iter()
@@ -22,45 +23,47 @@ pub(super) fn is_read_only(service: &Value) -> bool {
 }
 
 impl Project {
-    /// `redis` is `None` for any other service.
+    /// Applies the security settings of the service `name` to its Deployment. `redis` is `None` for
+    /// a service that is not a Redis.
     pub(super) fn restrict(&self, object: &mut Object, name: &str, redis: Option<&Redis>) {
         let service = &self.model["services"][name];
+
         let dropped = capabilities(service, "cap_drop");
         if !dropped.is_empty() && service["privileged"] != true {
-            let both = json!({ "drop": dropped, "add": capabilities(service, "cap_add") });
-            put(
-                object,
-                &format!("{CONTAINER}/securityContext/capabilities"),
-                both,
-                &self.place(name, "cap_drop", ""),
-            );
+            let at = format!("{CONTAINER}/securityContext/capabilities");
+            let changes = json!({ "drop": dropped, "add": capabilities(service, "cap_add") });
+            put(object, &at, changes, &self.place(name, "cap_drop", ""));
         }
+
         let groups: Vec<u32> = list(service, "/group_add")
             .iter()
             .filter_map(|group| user_id(&scalar(group)))
             .collect();
         if !groups.is_empty() {
-            put(
-                object,
-                &format!("{POD}/securityContext/supplementalGroups"),
-                json!(groups),
-                &self.place(name, "group_add", ""),
-            );
+            let at = format!("{POD}/securityContext/supplementalGroups");
+            put(object, &at, json!(groups), &self.place(name, "group_add", ""));
         }
-        if !is_read_only(service) {
+
+        if is_read_only(service) {
+            self.make_root_read_only(object, name, redis);
+        }
+    }
+
+    fn make_root_read_only(&self, object: &mut Object, name: &str, redis: Option<&Redis>) {
+        let service = &self.model["services"][name];
+
+        // Data on a tmpfs must be lost at each restart. In a pod, only the container's own files
+        // are, so they have to stay writable.
+        let has_data_in_memory =
+            redis.is_some_and(|redis| storage::is_in_memory(&self.model, service, &redis.data.dir));
+        if has_data_in_memory {
+            self.ignore(object, "read_only", &Value::Null);
             return;
         }
-        // Only the container's own files are lost at each restart, as a tmpfs is.
-        if redis.is_some_and(|redis| storage::is_in_memory(&self.model, service, &redis.data.dir)) {
-            return self.ignore(object, "read_only", &Value::Null);
-        }
+
         let place = self.place(name, "read_only", "");
-        put(
-            object,
-            &format!("{CONTAINER}/securityContext/readOnlyRootFilesystem"),
-            json!(true),
-            &place,
-        );
+        let at = format!("{CONTAINER}/securityContext/readOnlyRootFilesystem");
+        put(object, &at, json!(true), &place);
         storage::mount_memory(object, &self.model, service, &place);
     }
 }

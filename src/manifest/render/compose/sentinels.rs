@@ -1,56 +1,53 @@
-//! Keeps a set from being tested if its Sentinels are left out. It would seem to have no failover.
+//! Marks a Redis as untestable if its Sentinels were left out of the manifest set.
+//!
+//! A Sentinel is left out if only its image shows how it starts. Without it, the Redis would
+//! wrongly seem to have no failover.
 
-use super::{Project, port::Port};
+use super::{
+    Project,
+    port::{Port, port_entries},
+};
 use crate::manifest::{
     ImageRef, Index, ManifestSet, Object, Roles,
-    object::json::{list, map, text},
+    object::json::{map, text},
 };
 use serde_json::Value;
 
 const SENTINEL_PORT: u16 = 26379;
 
 impl Project {
+    /// If a service looks like a Sentinel but was not recognized as one, sets an obstacle on each
+    /// Redis that it may monitor.
     pub(super) fn require_sentinels(&self, set: &mut ManifestSet, roles: &Roles) {
-        let known: Vec<&str> = roles
+        let known_servers: Vec<&str> = roles
             .servers()
             .filter_map(|server| set.get(&server.id.workload))
             .map(Object::service_name)
             .collect();
-        let mut others = map(&self.model, "/services")
+        let suspected_sentinel = map(&self.model, "/services")
             .iter()
-            .filter(|(name, _)| !known.contains(&name.as_str()));
-        let Some((name, service)) =
-            others.find(|(name, service)| self.may_be_sentinel(name, service))
-        else {
-            return;
-        };
+            .filter(|(name, _)| !known_servers.contains(&name.as_str()))
+            .find(|(name, service)| self.may_be_sentinel(name, service));
+        let Some((name, service)) = suspected_sentinel else { return };
 
-        // Without any replica in sight, each Redis may be the master.
-        let mut monitored = roles.sets(&Index::of(set));
-        let is_replicated = |members: &Vec<usize>| {
-            members.len() > 1 || members.iter().any(|member| roles.redis[*member].replicates)
-        };
-        if monitored.iter().any(is_replicated) {
-            monitored.retain(is_replicated);
-        }
-
-        let place =
-            self.place(name, if service["build"].is_null() { "image" } else { "build" }, "");
+        let field = if service["build"].is_null() { "image" } else { "build" };
+        let place = self.place(name, field, "");
         let reason = format!(
             "its Sentinels were left out, because only the image of {name} shows how it starts: \
              name the server in `command`"
         );
-        for member in monitored.into_iter().flatten() {
-            let workload = &roles.redis[member].server.id.workload;
+        for index in possibly_monitored(set, roles) {
+            let workload = &roles.redis[index].server.id.workload;
             if let Some(object) = set.objects.iter_mut().find(|object| object.key() == *workload) {
                 object.set_obstacle(place.clone(), reason.clone());
             }
         }
     }
 
-    /// For a service that is not known as a server.
+    /// Whether a service that was not recognized as a server looks like a Sentinel.
     fn may_be_sentinel(&self, name: &str, service: &Value) -> bool {
         let image = ImageRef::parse(text(service, "/image"));
+        // A known Redis image that does not start a server runs a tool.
         let is_tool = image.family().is_some() && service["build"].is_null();
         let is_helper = [name, image.base()]
             .iter()
@@ -59,21 +56,32 @@ impl Project {
             return false;
         }
 
-        let mut ports = ["/ports", "/expose"]
-            .into_iter()
-            .flat_map(|field| list(service, field))
-            .flat_map(Port::all);
         let build = self.redis_build(service);
-        let is_named = ends_with_sentinel(name) || ends_with_sentinel(image.base());
-        is_named
-            || ports.any(|port| port.target == SENTINEL_PORT)
-            || build.is_some_and(|build| build.starts_sentinel)
+        let has_sentinel_name = ends_with_sentinel(name) || ends_with_sentinel(image.base());
+        let has_sentinel_port =
+            port_entries(service).flat_map(Port::all).any(|port| port.target == SENTINEL_PORT);
+        has_sentinel_name || has_sentinel_port || build.is_some_and(|build| build.starts_sentinel)
     }
 }
 
-/// `redis-sentinel-2` and `sentinel_a`, but not `sentinel-client`.
+/// Returns the indices in `roles.redis` of the servers that an unknown Sentinel may monitor.
+fn possibly_monitored(set: &ManifestSet, roles: &Roles) -> Vec<usize> {
+    let mut groups = roles.sets(&Index::of(set));
+
+    // If no group has a replica, each Redis may be the master.
+    if groups.iter().any(|members| is_replicated(members, roles)) {
+        groups.retain(|members| is_replicated(members, roles));
+    }
+    groups.concat()
+}
+
+fn is_replicated(members: &[usize], roles: &Roles) -> bool {
+    members.len() > 1 || members.iter().any(|index| roles.redis[*index].replicates)
+}
+
+/// True for `redis-sentinel-2` and `sentinel_a`, but not for `sentinel-client`.
 fn ends_with_sentinel(name: &str) -> bool {
-    let last =
+    let last_word =
         name.rsplit(|letter: char| !letter.is_ascii_alphabetic()).find(|word| word.len() > 1);
-    last.is_some_and(|word| word.eq_ignore_ascii_case("sentinel"))
+    last_word.is_some_and(|word| word.eq_ignore_ascii_case("sentinel"))
 }

@@ -1,6 +1,15 @@
-//! Makes a Deployment of a service.
+//! Converts a Compose service into a Deployment.
+//!
+//! Each value that is written into the Deployment keeps the location of the Compose field that it
+//! comes from, so that findings point to the user's file.
 
-use super::{Project, Remarks, SERVICE, canonical::scalar, command::Command, port::Port};
+use super::{
+    Project, Remarks, SERVICE,
+    canonical::scalar,
+    command::Command,
+    names::allowed,
+    port::{Port, port_entries},
+};
 use crate::manifest::{
     Object, Place,
     object::{
@@ -12,10 +21,18 @@ use k8s_openapi::jiff::SignedDuration;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
+/// The JSON pointer to the pod spec of a Deployment.
 pub(super) const POD: &str = "/spec/template/spec";
+/// The JSON pointer to the only container of a Deployment.
 pub(super) const CONTAINER: &str = "/spec/template/spec/containers/0";
 
-/// The number of a user or group of the official images.
+// Docker's defaults for `stop_grace_period` and `healthcheck`.
+const DEFAULT_GRACE_SECONDS: i64 = 10;
+const DEFAULT_INTERVAL_SECONDS: i64 = 30;
+const DEFAULT_TIMEOUT_SECONDS: i64 = 30;
+const DEFAULT_RETRIES: i64 = 3;
+
+/// Returns the ID of a user or group. It must be a number, or a name from the official images.
 pub(super) fn user_id(name: &str) -> Option<u32> {
     match name {
         "root" => Some(0),
@@ -25,65 +42,50 @@ pub(super) fn user_id(name: &str) -> Option<u32> {
     }
 }
 
+/// Returns the number of containers of a service.
 pub(super) fn replicas(service: &Value) -> u64 {
     let count = |value: &Value| value.as_u64().or_else(|| value.as_str()?.parse().ok());
     count(&service["deploy"]["replicas"]).or_else(|| count(&service["scale"])).unwrap_or(1)
 }
 
-/// A service in the making.
+/// Builds the Deployment of one service, field by field.
 pub(super) struct Pod<'p> {
     pub(super) project: &'p Project,
-    /// As the file has it.
+    /// The name of the service, as it is written in the Compose file.
     pub(super) name: &'p str,
     pub(super) service: &'p Value,
     pub(super) deployment: Object,
-    /// What it needs.
+    /// The claims, ConfigMaps and Secrets that the Deployment mounts.
     pub(super) others: Vec<Object>,
     pub(super) remarks: Remarks,
 }
 
-/// Appends to a list of an object, and says where the entry comes from.
+/// Appends an entry to the list at a JSON pointer, and records `place` as its source.
 pub(super) fn append(object: &mut Object, list_at: &str, entry: Value, place: &Place) {
     let at = format!("{list_at}/{}", list(&object.json, list_at).len());
     put(object, &at, entry, place);
 }
 
+/// Sets the value at a JSON pointer, and records `place` as its source.
 pub(super) fn put(object: &mut Object, at: &str, value: Value, place: &Place) {
     pointer::set(&mut object.json, at, value);
     object.places.insert(at.to_owned(), place.clone());
 }
 
 impl<'p> Pod<'p> {
-    /// The objects of a service that has an image, and what is to be said of it.
+    /// Converts a service that has an image. Returns its objects and the remarks about it.
+    ///
+    /// The first object is the Deployment, which is named `workload`.
     pub(super) fn of(
         project: &'p Project,
         name: &'p str,
         service: &'p Value,
         workload: &str,
     ) -> (Vec<Object>, Remarks) {
-        let (labels, place) = (json!({ SERVICE: name }), project.place(name, "", ""));
-        let json = json!({
-            "apiVersion": "apps/v1", "kind": "Deployment",
-            "metadata": { "name": workload, "labels": labels },
-            "spec": {
-                "replicas": replicas(service),
-                "strategy": { "type": "Recreate" },
-                "selector": { "matchLabels": labels },
-                "template": {
-                    "metadata": { "labels": labels },
-                    "spec": {
-                        "enableServiceLinks": false,
-                        "automountServiceAccountToken": false,
-                        "initContainers": [],
-                        "containers": [{ "name": workload, "env": [], "ports": [], "volumeMounts": [] }],
-                        "volumes": [],
-                    },
-                },
-            },
-        });
-        let mut deployment = Object::made(json, place.clone());
+        let place = project.place(name, "", "");
+        let mut deployment = Object::made(empty_deployment(name, service, workload), place.clone());
         deployment.places.insert(CONTAINER.to_owned(), place);
-        let mut pod = Self {
+        let mut converter = Self {
             project,
             name,
             service,
@@ -91,185 +93,250 @@ impl<'p> Pod<'p> {
             others: Vec::new(),
             remarks: Remarks::new(),
         };
-        pod.put(&format!("{CONTAINER}/image"), service["image"].clone(), "image");
-        pod.environment();
-        pod.words("entrypoint", "command");
-        pod.words("command", "args");
-        pod.process();
-        pod.health();
-        pod.storage();
-        pod.ports();
-        (std::iter::once(pod.deployment).chain(pod.others).collect(), pod.remarks)
+
+        converter.set_from_field(&format!("{CONTAINER}/image"), service["image"].clone(), "image");
+        converter.add_environment();
+        converter.set_command("entrypoint", "command");
+        converter.set_command("command", "args");
+        converter.set_process_options();
+        converter.set_user();
+        converter.set_memory_limit();
+        converter.set_readiness_probe();
+        converter.storage();
+        converter.add_ports();
+
+        let mut objects = vec![converter.deployment];
+        objects.extend(converter.others);
+        (objects, converter.remarks)
     }
 
-    /// Where a field of the service stands, or its entry with that key or text.
-    pub(super) fn place(&self, field: &str, holding: &str) -> Place {
-        self.project.place(self.name, field, holding)
+    /// Returns the location of a field of the service. If `entry` is not empty, returns the
+    /// location of the field's entry with that key or text.
+    pub(super) fn place(&self, field: &str, entry: &str) -> Place {
+        self.project.place(self.name, field, entry)
     }
 
-    fn put(&mut self, at: &str, value: Value, field: &str) {
+    /// Sets a value of the Deployment, and records this field of the service as its source.
+    fn set_from_field(&mut self, at: &str, value: Value, field: &str) {
         let place = self.place(field, "");
         put(&mut self.deployment, at, value, &place);
     }
 
-    pub(super) fn remark(&mut self, field: &str, holding: &str, words: String) {
-        self.remarks.push((self.place(field, holding), words));
+    pub(super) fn remark(&mut self, field: &str, entry: &str, message: String) {
+        self.remarks.push((self.place(field, entry), message));
     }
 
-    fn environment(&mut self) {
-        for (name, value) in
-            map(self.service, "/environment").iter().filter(|(_, value)| !value.is_null())
-        {
-            let value = scalar(value);
+    fn add_environment(&mut self) {
+        for (name, value) in map(self.service, "/environment") {
+            if value.is_null() {
+                continue;
+            }
             let place = self.place("environment", name);
-            let variable = json!({ "name": name, "value": literal(&value) });
+            let variable = json!({ "name": name, "value": escape_references(&scalar(value)) });
             append(&mut self.deployment, &format!("{CONTAINER}/env"), variable, &place);
         }
     }
 
-    fn words(&mut self, field: &str, to: &str) {
-        let Some(Command { words, cut_at }) =
-            Command::of(&self.service[field]).filter(|_| !self.service[field].is_null())
-        else {
+    /// Splits `field` of the service into words, and stores them in `container_field`.
+    fn set_command(&mut self, field: &str, container_field: &str) {
+        if self.service[field].is_null() {
             return;
-        };
-        if let Some(operator) = cut_at {
-            self.remark(
-                field,
-                "",
-                format!(
-                    "Docker Compose drops `{field}` of {} from `{operator}` on: quote it, or use \
-                     `sh -c`",
-                    self.name
-                ),
-            );
         }
-        let words: Vec<String> = words.iter().map(|word| literal(word)).collect();
-        self.put(&format!("{CONTAINER}/{to}"), json!(words), field);
+        let Some(Command { words, cut_at }) = Command::of(&self.service[field]) else { return };
+
+        if let Some(operator) = cut_at {
+            let message = format!(
+                "Docker Compose drops `{field}` of {} from `{operator}` on: quote it, or use \
+                 `sh -c`",
+                self.name
+            );
+            self.remark(field, "", message);
+        }
+
+        let words: Vec<String> = words.iter().map(|word| escape_references(word)).collect();
+        self.set_from_field(&format!("{CONTAINER}/{container_field}"), json!(words), field);
     }
 
-    fn process(&mut self) {
+    /// Sets the working directory, the host name and the grace period.
+    fn set_process_options(&mut self) {
         if let Some(folder) = self.service["working_dir"].as_str() {
-            self.put(&format!("{CONTAINER}/workingDir"), json!(folder), "working_dir");
+            self.set_from_field(&format!("{CONTAINER}/workingDir"), json!(folder), "working_dir");
         }
-        if let Some(host) = self.service["hostname"]
-            .as_str()
-            .filter(|host| (1..64).contains(&host.len()) && super::names::allowed(host) == *host)
+
+        if let Some(host) = self.service["hostname"].as_str()
+            && is_dns_label(host)
         {
-            self.put(&format!("{POD}/hostname"), json!(host), "hostname");
+            self.set_from_field(&format!("{POD}/hostname"), json!(host), "hostname");
         }
-        let grace = seconds(&self.service["stop_grace_period"]).unwrap_or(10);
-        self.put(
-            &format!("{POD}/terminationGracePeriodSeconds"),
-            json!(grace),
-            "stop_grace_period",
-        );
+
+        let grace = seconds(&self.service["stop_grace_period"]).unwrap_or(DEFAULT_GRACE_SECONDS);
+        let at = format!("{POD}/terminationGracePeriodSeconds");
+        self.set_from_field(&at, json!(grace), "stop_grace_period");
+    }
+
+    /// Converts `user`, which has the form `USER[:GROUP]`.
+    fn set_user(&mut self) {
         let user = scalar(&self.service["user"]);
-        let mut ids = user.split(':').map(user_id);
-        if let Some(id) = ids.next().flatten() {
-            let group = ids.next().flatten();
-            // A folder of the host is taken to belong to this user.
-            self.put(
-                &format!("{POD}/securityContext"),
-                json!({ "runAsUser": id, "runAsGroup": group.unwrap_or(0), "fsGroup": group.unwrap_or(id) }),
-                "user",
-            );
-        } else if has(self.service, "/user") {
-            self.remark(
-                "user",
-                "",
-                format!(
+        let mut parts = user.split(':');
+        let Some(uid) = parts.next().and_then(user_id) else {
+            if has(self.service, "/user") {
+                let message = format!(
                     "the user {user} of {} is known to its image alone: give its number",
                     self.name
-                ),
-            );
-        }
+                );
+                self.remark("user", "", message);
+            }
+            return;
+        };
+
+        let gid = parts.next().and_then(user_id);
+        let context = json!({
+            "runAsUser": uid,
+            "runAsGroup": gid.unwrap_or(0),
+            // A folder of the host is assumed to belong to this user.
+            "fsGroup": gid.unwrap_or(uid),
+        });
+        self.set_from_field(&format!("{POD}/securityContext"), context, "user");
+    }
+
+    fn set_memory_limit(&mut self) {
         if let Some((field, Some(limit))) = memory_limit(self.service) {
-            self.put(
-                &format!("{CONTAINER}/resources"),
-                json!({ "limits": { "memory": limit } }),
-                field,
-            );
+            let resources = json!({ "limits": { "memory": limit } });
+            self.set_from_field(&format!("{CONTAINER}/resources"), resources, field);
         }
     }
 
-    /// The health check is asked each second, so that nobody waits for the first answer, and takes
-    /// as long to give up.
-    fn health(&mut self) {
+    /// Converts `healthcheck` into a readiness probe.
+    ///
+    /// The probe runs each second, so that a scenario does not wait long for the first result. It
+    /// takes as long to give up as the health check does.
+    fn set_readiness_probe(&mut self) {
         let check = &self.service["healthcheck"];
-        let words = match list(check, "/test")
-            .iter()
-            .filter_map(Value::as_str)
-            .collect::<Vec<_>>()
-            .split_first()
-        {
-            Some((&"CMD", words)) => words.to_vec(),
-            Some((&"CMD-SHELL", words)) => {
-                ["sh", "-c"].into_iter().chain(words.iter().copied()).collect()
-            }
-            _ => return,
-        };
-        if check["disable"] == true || words.is_empty() {
+        let command = health_check_command(check);
+        if check["disable"] == true || command.is_empty() {
             return;
         }
-        let threshold =
-            seconds(&check["interval"]).unwrap_or(30) * check["retries"].as_i64().unwrap_or(3);
+
+        let interval = seconds(&check["interval"]).unwrap_or(DEFAULT_INTERVAL_SECONDS);
+        let retries = check["retries"].as_i64().unwrap_or(DEFAULT_RETRIES);
+        let timeout = seconds(&check["timeout"]).unwrap_or(DEFAULT_TIMEOUT_SECONDS);
         let probe = json!({
-            "exec": { "command": words }, "periodSeconds": 1, "failureThreshold": threshold.max(1),
-            "timeoutSeconds": seconds(&check["timeout"]).unwrap_or(30).max(1),
+            "exec": { "command": command },
+            "periodSeconds": 1,
+            "failureThreshold": (interval * retries).max(1),
+            "timeoutSeconds": timeout.max(1),
         });
-        self.put(&format!("{CONTAINER}/readinessProbe"), probe, "healthcheck");
+        self.set_from_field(&format!("{CONTAINER}/readinessProbe"), probe, "healthcheck");
     }
 
-    fn ports(&mut self) {
-        let (service, mut seen) = (self.service, HashSet::new());
-        for entry in ["/ports", "/expose"].into_iter().flat_map(|field| list(service, field)) {
+    fn add_ports(&mut self) {
+        let mut added_names = HashSet::new();
+        for entry in port_entries(self.service) {
             let Some(port) = Port::of(entry) else {
-                self.remark(
-                    "ports",
-                    text(entry, ""),
-                    format!("a range of ports of {} is ignored", self.name),
-                );
+                let message = format!("a range of ports of {} is ignored", self.name);
+                self.remark("ports", text(entry, ""), message);
                 continue;
             };
-            if seen.insert(port.name()) {
-                let place = self.place("ports", &port.target.to_string());
-                let own = json!({ "name": port.name(), "containerPort": port.target, "protocol": port.protocol });
-                append(&mut self.deployment, &format!("{CONTAINER}/ports"), own, &place);
+            if !added_names.insert(port.name()) {
+                continue;
             }
+
+            let place = self.place("ports", &port.target.to_string());
+            let container_port = json!({
+                "name": port.name(),
+                "containerPort": port.target,
+                "protocol": port.protocol,
+            });
+            append(&mut self.deployment, &format!("{CONTAINER}/ports"), container_port, &place);
         }
     }
 }
 
-/// `1m30s` in whole seconds, rounded up.
-fn seconds(time: &Value) -> Option<i64> {
-    let time: SignedDuration = time.as_str()?.parse().ok()?;
-    Some(time.as_secs() + i64::from(time.subsec_nanos() > 0))
-}
-
-/// The field that limits the memory of a service, with the size as Kubernetes writes it, if it is
-/// one. Zero and -1 are no limit.
-pub(super) fn memory_limit(service: &Value) -> Option<(&'static str, Option<String>)> {
-    ["deploy/resources/limits/memory", "mem_limit"].into_iter().find_map(|field| {
-        let size = scalar(service.pointer(&format!("/{field}"))?).to_uppercase();
-        let (number, unit) = size.split_at(
-            size.find(|letter: char| letter.is_alphabetic() || letter == ' ').unwrap_or(size.len()),
-        );
-        let unit = match unit.trim_start().split_at_checked(1) {
-            None | Some(("B", "")) => Some(String::new()),
-            Some((prefix @ ("K" | "M" | "G" | "T" | "P"), "" | "B" | "IB")) => {
-                Some(format!("{prefix}i"))
-            }
-            Some(_) => None,
-        };
-        let number = number.parse::<f64>().ok();
-        let is_limit = !size.is_empty() && number.is_none_or(|number| number > 0.0);
-        is_limit.then(|| (field, number.zip(unit).map(|(number, unit)| format!("{number}{unit}"))))
+/// Returns the JSON of a Deployment with one container that has no image or settings yet.
+fn empty_deployment(name: &str, service: &Value, workload: &str) -> Value {
+    let labels = json!({ SERVICE: name });
+    let container = json!({ "name": workload, "env": [], "ports": [], "volumeMounts": [] });
+    json!({
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": { "name": workload, "labels": labels },
+        "spec": {
+            "replicas": replicas(service),
+            "strategy": { "type": "Recreate" },
+            "selector": { "matchLabels": labels },
+            "template": {
+                "metadata": { "labels": labels },
+                "spec": {
+                    "enableServiceLinks": false,
+                    "automountServiceAccountToken": false,
+                    "initContainers": [],
+                    "containers": [container],
+                    "volumes": [],
+                },
+            },
+        },
     })
 }
 
+fn is_dns_label(host: &str) -> bool {
+    (1..64).contains(&host.len()) && allowed(host) == host
+}
+
+/// Returns the words of the command that a `healthcheck` runs, or none if it runs no command.
+fn health_check_command(check: &Value) -> Vec<&str> {
+    let test: Vec<&str> = list(check, "/test").iter().filter_map(Value::as_str).collect();
+    match test.split_first() {
+        Some((&"CMD", words)) => words.to_vec(),
+        Some((&"CMD-SHELL", words)) => {
+            ["sh", "-c"].into_iter().chain(words.iter().copied()).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Parses a duration such as `1m30s` into whole seconds, rounded up.
+fn seconds(duration: &Value) -> Option<i64> {
+    let duration: SignedDuration = duration.as_str()?.parse().ok()?;
+    Some(duration.as_secs() + i64::from(duration.subsec_nanos() > 0))
+}
+
+/// Returns the field that limits the memory of a service, and the limit as a Kubernetes quantity.
+///
+/// The quantity is `None` if the value is not a valid size. Zero and -1 mean no limit.
+pub(super) fn memory_limit(service: &Value) -> Option<(&'static str, Option<String>)> {
+    for field in ["deploy/resources/limits/memory", "mem_limit"] {
+        let Some(value) = service.pointer(&format!("/{field}")) else { continue };
+        let size = scalar(value).to_uppercase();
+        let unit_start = size.find(|letter: char| letter.is_alphabetic() || letter == ' ');
+        let (number, unit) = size.split_at(unit_start.unwrap_or(size.len()));
+        let number = number.parse::<f64>().ok();
+
+        let is_limit = !size.is_empty() && number.is_none_or(|number| number > 0.0);
+        if is_limit {
+            let quantity = match (number, quantity_suffix(unit)) {
+                (Some(number), Some(suffix)) => Some(format!("{number}{suffix}")),
+                _ => None,
+            };
+            return Some((field, quantity));
+        }
+    }
+    None
+}
+
+/// Converts a Docker unit in upper case, such as `MB`, into a Kubernetes suffix, such as `Mi`.
+/// Returns `None` for an unknown unit.
+fn quantity_suffix(unit: &str) -> Option<String> {
+    match unit.trim_start().split_at_checked(1) {
+        None | Some(("B", "")) => Some(String::new()),
+        Some((prefix @ ("K" | "M" | "G" | "T" | "P"), "" | "B" | "IB")) => {
+            Some(format!("{prefix}i"))
+        }
+        Some(_) => None,
+    }
+}
+
 /// Escapes `$(` and `$$`, which Kubernetes would expand and Docker does not.
-fn literal(text: &str) -> String {
+fn escape_references(text: &str) -> String {
     let mut escaped = String::new();
     for letter in text.chars() {
         if matches!(letter, '$' | '(') && escaped.ends_with('$') {
@@ -295,7 +362,8 @@ mod tests {
                 .collect();
             for text in &texts {
                 assert_eq!(
-                    &expand(&literal(text), &|name| (name == "A").then(|| "value".to_owned())),
+                    &expand(&escape_references(text), &|name| (name == "A")
+                        .then(|| "value".to_owned())),
                     text
                 );
             }

@@ -1,649 +1,492 @@
-//! What a service finds in its file system: named volumes and folders for data as claims, anonymous
-//! volumes, and files with their content.
+//! Converts the `volumes`, `configs` and `secrets` of a service into volumes of its pod.
+//!
+//! Named volumes and host folders for data become claims. Anonymous volumes become `emptyDir`
+//! volumes. Other files of the host are copied into ConfigMaps or Secrets.
 
 use super::{
-    STAND_IN_PASSWORD,
+    BOUND_PATH, STAND_IN_PASSWORD, VOLUME, annotate,
     names::allowed,
     service::{POD, Pod, append},
 };
 use crate::{
     base::root::{Root, Under as _},
     manifest::{
-        Family, ManifestError, ManifestSet, Object, Place, Roles, Workload,
+        ManifestError, Object, Place,
         object::{
             files,
-            json::{list, map, text},
+            json::{list, text},
             pointer,
         },
-        redis::roles::{Redis, Sentinel, Server, Volume},
     },
 };
 use serde_json::{Value, json};
 use std::{
-    collections::BTreeMap,
     fs, io,
     os::unix::fs::PermissionsExt as _,
     path::{Path, PathBuf},
 };
 
+/// The JSON pointer to the mounts of a Deployment's only container.
 pub(super) const MOUNTS: &str = "/spec/template/spec/containers/0/volumeMounts";
 
-/// The name of the volume that stands for a container's own files, which a restart keeps and a new
-/// container lacks.
-pub(crate) const CONTAINER_LAYER: &str = "container-layer";
-/// The name of an anonymous volume that the image declares.
-const OF_IMAGE: &str = "volume-of-image";
-/// The init container that gives a new volume its owner.
-const NEW_VOLUME: &str = "new-volume";
-/// The start of a key in `Object::places`. The path of a bound file follows, of which the container
-/// gets a copy.
-const COPIED: &str = "/copied-file/";
+/// The prefix of a key in `Object::places`. It is followed by the path of a bind-mounted file of
+/// which the container gets a copy.
+pub(super) const COPIED_FILE: &str = "/copied-file/";
 /// Files of the host that only set the time zone.
-const TIME_ZONE: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
+const TIME_ZONE_FILES: [&str; 3] = ["/etc/localtime", "/etc/timezone", "/usr/share/zoneinfo"];
+const READABLE_BY_ALL: u32 = 0o444;
+const PERMISSION_BITS: u32 = 0o777;
 
-/// What a path in a container is kept on.
-#[derive(Debug, PartialEq, Eq)]
-enum Source {
-    Named(String),
+/// The storage behind an entry of `volumes`.
+#[derive(Clone, Copy)]
+enum MountSource<'e> {
+    /// A key of the top-level `volumes`.
+    Named(&'e str),
     Anonymous,
-    Memory,
-    Path(String),
+    Tmpfs,
+    /// A path on the host.
+    Bind(&'e str),
 }
 
-/// The source and target of an entry of `volumes`, and whether it is read-only.
-fn mount(entry: &Value) -> (Source, String, bool) {
-    let source = match (text(entry, "/type"), text(entry, "/source")) {
-        ("tmpfs", _) => Source::Memory,
-        ("image" | "npipe", _) | (_, "") => Source::Anonymous,
-        ("bind", path) => Source::Path(path.to_owned()),
-        (_, name) => Source::Named(name.to_owned()),
-    };
-    (source, text(entry, "/target").to_owned(), entry["read_only"] == true)
+impl<'e> MountSource<'e> {
+    fn from_entry(entry: &'e Value) -> Self {
+        match (text(entry, "/type"), text(entry, "/source")) {
+            ("tmpfs", _) => Self::Tmpfs,
+            ("image" | "npipe", _) | (_, "") => Self::Anonymous,
+            ("bind", path) => Self::Bind(path),
+            (_, key) => Self::Named(key),
+        }
+    }
+
+    /// Whether the storage is in memory, and so is empty after each stop.
+    fn is_in_memory(self, model: &Value) -> bool {
+        match self {
+            Self::Tmpfs => true,
+            Self::Named(key) => model["volumes"][key]["driver_opts"]["type"] == "tmpfs",
+            Self::Anonymous | Self::Bind(_) => false,
+        }
+    }
 }
 
-/// The path on the host that the service binds to this one.
-pub(super) fn bound_to(service: &Value, path: &str) -> Option<String> {
-    list(service, "/volumes").iter().map(mount).find_map(|(source, target, _)| match source {
-        Source::Path(source) if target == path => Some(source),
-        _ => None,
-    })
+/// Where and how a container mounts something.
+struct MountTarget<'e> {
+    /// The path in the container.
+    path: &'e str,
+    is_read_only: bool,
+    /// The location of the entry in the Compose file.
+    place: Place,
 }
 
-/// Whether a named volume is in memory, which is empty after each stop.
-fn is_tmpfs(model: &Value, name: &str) -> bool {
-    model["volumes"][name]["driver_opts"]["type"] == "tmpfs"
+/// The kind of object that holds the content of mounted files.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FileStore {
+    ConfigMap,
+    Secret,
 }
 
-/// The folders that a service keeps in memory, which a restart empties.
+/// The content of a mounted file, or of the files in a mounted folder.
+struct MountedContent {
+    /// The text of each file, with the location that it comes from.
+    texts: Vec<(Place, String)>,
+    /// The permissions of the files.
+    mode: u32,
+    /// The key in the ConfigMap or Secret if a single file is mounted, and `None` for a folder.
+    single_key: Option<String>,
+}
+
+impl MountedContent {
+    /// Content for a single file that does not exist on disk.
+    fn from_text(key: &str, text: &str, place: Place) -> Self {
+        Self {
+            texts: vec![(place, text.to_owned())],
+            mode: READABLE_BY_ALL,
+            single_key: Some(key.to_owned()),
+        }
+    }
+
+    /// Reads a file, or the files of a folder. All get the permissions of the first file, plus read
+    /// permission for all users.
+    fn read(path: &Path, root: &Root) -> Result<Self, ManifestError> {
+        let unreadable = |cause| ManifestError::Unreadable { path: path.to_owned(), cause };
+        let paths = if path.under(root).is_dir() {
+            visible_files(path, root).map_err(unreadable)?
+        } else {
+            vec![path.to_owned()]
+        };
+
+        let mut mode = READABLE_BY_ALL;
+        let mut single_key = None;
+        if let Some(first) = paths.first() {
+            let metadata = fs::metadata(first.under(root)).map_err(unreadable)?;
+            mode |= metadata.permissions().mode() & PERMISSION_BITS;
+            if first == path {
+                single_key = Some(config_map_key(first));
+            }
+        }
+
+        let mut texts = Vec::new();
+        for file in &paths {
+            texts.push((Place::of_file(file), files::read_text(file, root)?));
+        }
+        Ok(Self { texts, mode, single_key })
+    }
+}
+
+/// Returns the files directly inside a folder, sorted.
+fn visible_files(folder: &Path, root: &Root) -> io::Result<Vec<PathBuf>> {
+    // Hidden files, such as `.env`, are for tools on the host, and often hold passwords.
+    let is_hidden = |file: &Path| config_map_key(file).starts_with('.');
+
+    let mut paths = root.entries(folder)?;
+    paths.retain(|file| file.under(root).is_file() && !is_hidden(file));
+    paths.sort();
+    Ok(paths)
+}
+
+/// Returns the name of a file, with `_` for each character that a key of a ConfigMap cannot have.
+fn config_map_key(file: &Path) -> String {
+    let is_allowed =
+        |letter: char| letter.is_ascii_alphanumeric() || matches!(letter, '-' | '_' | '.');
+    let name = file.file_name().unwrap_or_default().to_string_lossy();
+    name.replace(|letter: char| !is_allowed(letter), "_")
+}
+
+/// Returns the path on the host that a service mounts at `target`.
+pub(super) fn bound_to(service: &Value, target: &str) -> Option<String> {
+    for entry in list(service, "/volumes") {
+        if let MountSource::Bind(path) = MountSource::from_entry(entry)
+            && text(entry, "/target") == target
+        {
+            return Some(path.to_owned());
+        }
+    }
+    None
+}
+
+/// Returns the folders that a service keeps in memory. A restart empties them.
 pub(super) fn in_memory(model: &Value, service: &Value) -> Vec<String> {
-    let is_memory = |source: &Source| {
-        *source == Source::Memory || matches!(source, Source::Named(name) if is_tmpfs(model, name))
-    };
-    let mounts = list(service, "/volumes")
-        .iter()
-        .map(mount)
-        .filter(|(source, ..)| is_memory(source))
-        .map(|(_, target, _)| target);
-    list(service, "/tmpfs")
+    // An entry of `tmpfs` has the form `PATH[:OPTIONS]`.
+    let mut folders: Vec<String> = list(service, "/tmpfs")
         .iter()
         .filter_map(|entry| entry.as_str()?.split(':').next())
         .map(str::to_owned)
-        .chain(mounts)
-        .collect()
+        .collect();
+
+    for entry in list(service, "/volumes") {
+        if MountSource::from_entry(entry).is_in_memory(model) {
+            folders.push(text(entry, "/target").to_owned());
+        }
+    }
+    folders
 }
 
+/// Whether a path in the container is inside a folder that the service keeps in memory.
 pub(super) fn is_in_memory(model: &Value, service: &Value, path: &str) -> bool {
     in_memory(model, service).iter().any(|folder| Path::new(path).starts_with(folder))
 }
 
-/// Keeps those folders writable under a read-only root.
+/// Mounts a volume at each folder that the service keeps in memory. This keeps those folders
+/// writable under a read-only root file system.
 pub(super) fn mount_memory(deployment: &mut Object, model: &Value, service: &Value, place: &Place) {
     for folder in in_memory(model, service) {
-        put(
-            deployment,
-            json!({ "emptyDir": { "medium": "Memory" } }),
-            json!({ "mountPath": folder }),
-            place,
-        );
+        let volume = json!({ "emptyDir": { "medium": "Memory" } });
+        add_volume(deployment, volume, json!({ "mountPath": folder }), place);
     }
 }
 
+/// Returns the keys of the named volumes that a service mounts.
 pub(super) fn named_volumes(service: &Value) -> impl Iterator<Item = String> {
-    list(service, "/volumes").iter().filter_map(|entry| {
-        if let (Source::Named(name), ..) = mount(entry) { Some(name) } else { None }
+    list(service, "/volumes").iter().filter_map(|entry| match MountSource::from_entry(entry) {
+        MountSource::Named(key) => Some(key.to_owned()),
+        _ => None,
     })
 }
 
-/// Mounts a volume at a data directory that the file does not mount: one that the image declares,
-/// or the container's own files.
-pub(super) fn implicit(deployment: &mut Object, target: &str, is_declared: bool, place: &Place) {
-    let name = if is_declared { OF_IMAGE } else { CONTAINER_LAYER };
-    put(deployment, json!({ "name": name, "emptyDir": {} }), json!({ "mountPath": target }), place);
-}
-
-/// The set with the volumes that pulled images declare, by image, instead of those that their tags
-/// suggest.
-pub(crate) fn with_image_volumes(
-    set: &ManifestSet,
-    declared: &BTreeMap<String, Vec<PathBuf>>,
-) -> ManifestSet {
-    let mut set = set.clone();
-    for service in set.objects.iter_mut().filter(|object| object.is_of_compose()) {
-        let Some(volumes) = service
-            .str_at(&format!("{POD}/containers/0/image"))
-            .and_then(|image| declared.get(image))
-        else {
-            continue;
-        };
-        let is_implicit =
-            |entry: &Value| entry["name"] == OF_IMAGE || entry["name"] == CONTAINER_LAYER;
-        let find = |list: &str| {
-            service.items_at(list).find(|(_, entry)| is_implicit(entry)).map(|(at, _)| at)
-        };
-        let Some((mount, volume)) = find(MOUNTS).zip(find(&format!("{POD}/volumes"))) else {
-            continue;
-        };
-        let directory = Path::new(text(&service.json, &format!("{mount}/mountPath")));
-        let name = if volumes.iter().any(|volume| directory.starts_with(volume)) {
-            OF_IMAGE
-        } else {
-            CONTAINER_LAYER
-        };
-        let of_init: Vec<String> = service
-            .items_at(&format!("{POD}/initContainers"))
-            .filter_map(|(init, _)| find(&format!("{init}/volumeMounts")))
-            .collect();
-        for at in [mount, volume].into_iter().chain(of_init) {
-            pointer::set(&mut service.json, &format!("{at}/name"), name.into());
-        }
-    }
-    set
-}
-
-/// Whether the data directory of a service begins with the owner that it has in the image.
-pub(crate) fn has_owner_of_image(service: &Object) -> bool {
-    service.is_of_compose()
-        && list(&service.json, &format!("{POD}/initContainers"))
-            .iter()
-            .any(|init| init["name"] == NEW_VOLUME)
-}
-
-/// Whether this container of a pod or a pod template is one of ours, which prepares a volume.
-/// Docker needs no tool of the image for that.
-pub(crate) fn prepares_volume(pod: &Value, container: &Value) -> bool {
-    let name = text(container, "/name");
-    let is_init = list(pod, "/spec/initContainers").contains(container);
-    pod["metadata"]["labels"][super::SERVICE].is_string()
-        && is_init
-        && (name == NEW_VOLUME || name.starts_with("copy-"))
-}
-
-/// The directory of the image whose owner and mode such a container reads.
-#[cfg(target_os = "linux")]
-pub(crate) fn directory_of_image(container: &Value) -> Option<&Path> {
-    container["command"][3].as_str().map(Path::new)
-}
-
-/// Whether Redis depends on the owner of a new volume: it has a `user`, or root lacks a capability.
-fn depends_on_owner(deployment: &Object, redis: &Redis) -> bool {
-    let has = |name: &str| {
-        Workload::of(deployment)
-            .is_some_and(|pod| pod.containers().all(|container| container.has_capability(name)))
-    };
-    let user = deployment
-        .at(&format!("{POD}/securityContext/runAsUser"))
-        .and_then(Value::as_u64)
-        .unwrap_or(0);
-    match &redis.data.volume {
-        // A folder of the host is taken to belong to the user that Redis runs as.
-        Volume::Claim { name, .. } if name.starts_with("folder-") => {
-            user == 0 && has("SETUID") && !has("CHOWN")
-        }
-        Volume::Claim { .. } | Volume::EmptyDir { .. } | Volume::Container if user == 0 => {
-            !has("CHOWN") || !has("DAC_OVERRIDE")
-        }
-        Volume::Claim { .. } => true,
-        Volume::EmptyDir { .. } | Volume::Container => {
-            user != 999 && redis.server.id.image.family() == Some(Family::Redis)
-        }
-        _ => false,
-    }
-}
-
-/// Docker gives a new volume the owner and mode of the image's directory.
-pub(super) fn give_owner_of_image(deployment: &mut Object, redis: &Redis) {
-    let context = format!("{POD}/securityContext");
-    let path =
-        if redis.data.mount_path.is_empty() { &redis.data.dir } else { &redis.data.mount_path };
-    let mount = list(&deployment.json, MOUNTS)
-        .iter()
-        .find(|mount| Path::new(text(mount, "/mountPath")) == Path::new(path));
-    let Some(volume) =
-        mount.filter(|_| depends_on_owner(deployment, redis)).map(|mount| mount["name"].clone())
-    else {
-        return;
-    };
-    let script = r#"[ -n "$(ls -A /new)" ] || { [ -d "$0" ] || set -- /; chown "$(stat -c %u:%g "${1:-$0}")" /new; chmod "$(stat -c %a "${1:-$0}")" /new; }"#;
-    let copy = json!({
-        "name": NEW_VOLUME, "image": deployment.at(&format!("{}/image", redis.server.id.pointer)), "securityContext": { "runAsUser": 0 },
-        "command": ["sh", "-c", script, path],
-        "volumeMounts": [{ "name": volume, "mountPath": "/new" }],
-    });
-    append(deployment, &format!("{POD}/initContainers"), copy, &redis.data.place);
-    pointer::remove(&mut deployment.json, &format!("{context}/fsGroup"));
-}
-
-fn put(deployment: &mut Object, mut volume: Value, mut mount: Value, place: &Place) {
+/// Adds a volume to the pod, and its mount to the container. A volume without a name gets one.
+pub(super) fn add_volume(
+    deployment: &mut Object,
+    mut volume: Value,
+    mut mount: Value,
+    place: &Place,
+) {
+    let volumes_at = format!("{POD}/volumes");
     if volume["name"].is_null() {
-        volume["name"] =
-            json!(format!("volume-{}", list(&deployment.json, &format!("{POD}/volumes")).len()));
+        let index = list(&deployment.json, &volumes_at).len();
+        volume["name"] = json!(format!("volume-{index}"));
     }
     mount["name"] = volume["name"].clone();
-    append(deployment, &format!("{POD}/volumes"), volume, place);
+
+    append(deployment, &volumes_at, volume, place);
     append(deployment, MOUNTS, mount, place);
 }
 
-fn claim(name: &str, place: &Place) -> Object {
+/// Returns a PersistentVolumeClaim. Its name is `name` in a form that Kubernetes allows.
+pub(super) fn new_claim(name: &str, place: &Place) -> Object {
     let claim = json!({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": { "name": allowed(name) },
-        "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": { "name": allowed(name) },
+        "spec": {
+            "accessModes": ["ReadWriteOnce"],
+            "resources": { "requests": { "storage": "1Gi" } },
+        },
     });
     Object::made(claim, place.clone())
 }
 
-/// Where Redis writes into a mounted folder that has other files too, replaces that mount by a
-/// claim with copies of them. Gives the claim.
-pub(super) fn claim_for_mixed_folder(set: &mut ManifestSet, redis: &Redis) -> Option<Object> {
-    let below = Path::new(&redis.data.dir).strip_prefix(&redis.data.mount_path).ok()?;
-    let last = format!("mkdir -p {}", shlex::try_quote(&format!("/to/{}", below.display())).ok()?);
-    claim_with_copies(set, &redis.server, &redis.data.mount, last, &redis.data.place)
+/// Whether a bind-mounted path becomes a claim, because it is a folder for data or a folder whose
+/// files cannot be copied.
+fn needs_claim(path: &Path, root: &Root) -> bool {
+    let Ok(is_for_data) = is_data_folder(path, root) else { return false };
+    is_for_data || (path.under(root).is_dir() && MountedContent::read(path, root).is_err())
 }
 
-/// The same for the folder of a Sentinel's config file, which it rewrites. Sentinels that share the
-/// file are not tested.
-pub(super) fn claim_for_sentinel_folder(
-    set: &mut ManifestSet,
-    sentinel: &Sentinel,
-    all: &[Sentinel],
-) -> Option<Object> {
-    let server = &sentinel.server;
-    let file = server.config.files.first()?;
-    let is_its_folder =
-        |mount: &Value| Path::new(file).parent() == Some(Path::new(text(mount, "/mountPath")));
-    let deployment = set.get(&server.id.workload)?;
-    let (mount, _) = deployment.items_at(MOUNTS).find(|(_, mount)| is_its_folder(mount))?;
-    let place = deployment.place_of(&mount);
-    let claim = claim_with_copies(set, server, &mount, "chmod -R a+w /to".to_owned(), &place)?;
-
-    let deployment = set.objects.iter_mut().find(|object| object.key() == server.id.workload)?;
-    deployment.places.insert(format!("{COPIED}{file}"), place.clone());
-    let source = |one: &Sentinel| one.monitors.first().map(|monitor| monitor.place.file.clone());
-    if server.replicas > Some(1)
-        || all.iter().filter(|other| source(other) == source(sentinel)).count() > 1
-    {
-        let reason = format!(
-            "several Sentinels rewrite the bound file {file}, and here each would get a copy; \
-             give each a file of its own"
-        );
-        deployment.set_obstacle(place, reason);
-    }
-    Some(claim)
-}
-
-/// `None` unless the mount is a writable folder of the project. `last` runs after the copying.
-fn claim_with_copies(
-    set: &mut ManifestSet,
-    server: &Server,
-    mount: &str,
-    last: String,
-    place: &Place,
-) -> Option<Object> {
-    let volumes = format!("{POD}/volumes");
-    let deployment = set.get(&server.id.workload)?;
-    let from = deployment.at(mount).filter(|mount| mount["readOnly"] == false)?["name"].clone();
-    let name =
-        list(&deployment.json, &volumes).iter().find(|volume| volume["name"] == from)?["configMap"]
-            ["name"]
-            .as_str()?
-            .to_owned();
-    let files = set.of_kind("ConfigMap").find(|files| files.name() == name)?;
-    let mut script: Vec<String> =
-        map(&files.json, "/data").keys().map(|key| format!("cp /from/{key} /to/{key}")).collect();
-    script.push(last);
-    let copy = json!({
-        "name": "copy-data", "image": deployment.at(&format!("{}/image", server.id.pointer)), "command": ["sh", "-ec", script.join("\n")],
-        "volumeMounts": [{ "name": from, "mountPath": "/from" }, { "name": "data", "mountPath": "/to" }],
-    });
-
-    let deployment = set.objects.iter_mut().find(|object| object.key() == server.id.workload)?;
-    append(deployment, &format!("{POD}/initContainers"), copy, place);
-    append(
-        deployment,
-        &volumes,
-        json!({ "name": "data", "persistentVolumeClaim": { "claimName": format!("folder-{name}") } }),
-        place,
-    );
-    pointer::set(&mut deployment.json, &format!("{mount}/name"), json!("data"));
-    Some(claim(&format!("folder-{name}"), place))
-}
-
-/// The set with a claim for each anonymous volume: `docker compose up` passes those on to the
-/// container that it creates again.
-pub(crate) fn keep_anonymous_volumes(set: &ManifestSet) -> ManifestSet {
-    let mut set = set.clone();
-    for redis in Roles::of(&set).redis {
-        let (id, volumes) = (&redis.server.id, format!("{POD}/volumes"));
-        let Some(service) = set.objects.iter_mut().find(|object| object.key() == id.workload)
-        else {
-            continue;
-        };
-        let mount =
-            service.at(&redis.data.mount).map(|mount| mount["name"].clone()).unwrap_or_default();
-        let is_anonymous =
-            |volume: &Value| volume["name"] == mount && volume["emptyDir"].is_object();
-        let at =
-            service.items_at(&volumes).find(|(_, volume)| is_anonymous(volume)).map(|(at, _)| at);
-        if let Some(at) = at.filter(|_| service.is_of_compose() && !service.has_data_in_container())
-        {
-            let claim = claim(
-                &format!("anonymous-{}-{}", service.name(), redis.data.mount_path),
-                &service.place_of(&at),
-            );
-            pointer::set(
-                &mut service.json,
-                &at,
-                json!({ "name": mount, "persistentVolumeClaim": { "claimName": claim.name() } }),
-            );
-            set.objects.push(claim);
-            set.settle();
-        }
-    }
-    set
-}
-
-/// Whether a folder is for data: there is none yet, or nothing in it but what Redis writes.
-fn is_for_data(folder: &Path, root: &Root) -> io::Result<bool> {
+/// Whether a folder is for data: it does not exist yet, or holds only files that Redis writes.
+fn is_data_folder(folder: &Path, root: &Root) -> io::Result<bool> {
     if !folder.under(root).exists() {
         return Ok(true);
     }
-    let names = fs::read_dir(folder.under(root))?
-        .map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
-    let names: Vec<String> = names.collect::<io::Result<_>>()?;
-    Ok(names.iter().all(|name| {
-        name == "appendonlydir"
-            || name == "nodes.conf"
-            || name.starts_with('.')
-            || [".rdb", ".aof", ".log"].iter().any(|end| name.ends_with(end))
-    }))
+
+    let mut names = Vec::new();
+    for entry in fs::read_dir(folder.under(root))? {
+        names.push(entry?.file_name().to_string_lossy().into_owned());
+    }
+    Ok(names.iter().all(|name| name.starts_with('.') || is_written_by_redis(name)))
+}
+
+fn is_written_by_redis(file_name: &str) -> bool {
+    matches!(file_name, "appendonlydir" | "nodes.conf")
+        || [".rdb", ".aof", ".log"].iter().any(|extension| file_name.ends_with(extension))
 }
 
 impl Pod<'_> {
+    /// Mounts the `volumes`, `configs` and `secrets` of the service.
     pub(super) fn storage(&mut self) {
-        let root = self.project.trust.root();
         for entry in list(self.service, "/volumes") {
-            let (source, target, read_only) = mount(entry);
-            let place = self.place("volumes", &target);
-            match source {
-                // It is gone with its pod, as an anonymous volume is with `down`.
-                Source::Anonymous => put(
-                    &mut self.deployment,
-                    json!({ "emptyDir": {} }),
-                    json!({ "mountPath": target }),
-                    &place,
-                ),
-                // Its `Life` empties these at each start.
-                Source::Memory => {}
-                Source::Named(name) if is_tmpfs(&self.project.model, &name) => {}
-                Source::Named(name) => {
-                    self.claim(
-                        &self.project.volume_name(&name),
-                        &self.project.volume(&name),
-                        &target,
-                        read_only,
-                        &place,
-                    );
-                    if let Some(below) = entry.pointer("/volume/subpath") {
-                        let last = list(&self.deployment.json, MOUNTS).len() - 1;
-                        pointer::set(
-                            &mut self.deployment.json,
-                            &format!("{MOUNTS}/{last}/subPath"),
-                            below.clone(),
-                        );
-                    }
-                }
-                Source::Path(_) if TIME_ZONE.contains(&target.as_str()) => {}
-                Source::Path(path) => {
-                    let path = self.project.path(&path);
-                    // The name must be the same in every copy of the project.
-                    let in_project = path
-                        .strip_prefix(&self.project.folder)
-                        .unwrap_or(&path)
-                        .display()
-                        .to_string();
-                    let name = format!("folder-{in_project}");
-                    if !self.project.trust.admits_path(&path) {
-                        self.remarks.push((
-                            place.clone(),
-                            format!(
-                                "{}; an empty volume is mounted at {target}",
-                                self.project.trust.refuse_path(&path)
-                            ),
-                        ));
-                        self.claim(
-                            &name,
-                            &format!("folder {}", path.display()),
-                            &target,
-                            read_only,
-                            &place,
-                        );
-                    } else if is_for_data(&path, root).is_ok_and(|is_for_data| {
-                        is_for_data || path.under(root).is_dir() && content(&path, root).is_err()
-                    }) {
-                        self.claim(
-                            &name,
-                            &format!("folder {}", path.display()),
-                            &target,
-                            read_only,
-                            &place,
-                        );
-                    } else {
-                        let earlier = self.others.len();
-                        self.files("ConfigMap", &path, &target, read_only, &place);
-                        if let Some(files) = self.others.get_mut(earlier) {
-                            super::annotate(files, super::BOUND_PATH, in_project);
-                        }
-                    }
-                }
-            }
+            self.mount_volume(entry);
         }
-        for (field, kind) in [("configs", "ConfigMap"), ("secrets", "Secret")] {
-            for entry in list(self.service, &format!("/{field}")) {
-                let (name, target) = (text(entry, "/source"), text(entry, "/target").to_owned());
-                let place = self.place(field, name);
-                let definition = &self.project.model[field][name];
-                match (
-                    definition["file"]
-                        .as_str()
-                        .filter(|path| !path.is_empty())
-                        .map(|path| self.project.path(path)),
-                    definition["content"].as_str(),
-                ) {
-                    (Some(path), _) if path.under(root).exists() => {
-                        self.files(kind, &path, &target, true, &place);
-                    }
-                    (_, Some(text)) => {
-                        let written =
-                            self.project.written.place(&format!("/{field}/{name}/content"), "");
-                        self.mount_texts(
-                            kind,
-                            (vec![(Place { column: 0, ..written }, text.to_owned())], 0o444),
-                            Some(name),
-                            &target,
-                            true,
-                            &place,
-                        );
-                    }
-                    _ if kind == "Secret" => {
-                        self.mount_texts(
-                            kind,
-                            (vec![(place.clone(), STAND_IN_PASSWORD.into())], 0o444),
-                            Some(name),
-                            &target,
-                            true,
-                            &place,
-                        );
-                        self.remarks.push((
-                            place,
-                            format!("a stand-in replaces the secret {name}, which is in no file"),
-                        ));
-                    }
-                    _ => self.remarks.push((
-                        place,
-                        format!("{name} is no file, and {} does not get it", self.name),
-                    )),
-                }
-            }
+        for entry in list(self.service, "/configs") {
+            self.mount_config_or_secret("configs", FileStore::ConfigMap, entry);
+        }
+        for entry in list(self.service, "/secrets") {
+            self.mount_config_or_secret("secrets", FileStore::Secret, entry);
         }
     }
 
-    /// A claim that outlives the pod; services with the same one share it.
-    fn claim(&mut self, name: &str, on_host: &str, target: &str, read_only: bool, place: &Place) {
-        let mut object = claim(name, place);
-        object.json["metadata"]["annotations"] = json!({ super::VOLUME: on_host });
-        self.others.push(object);
-        let volume = json!({ "persistentVolumeClaim": { "claimName": allowed(name) } });
-        put(
-            &mut self.deployment,
-            volume,
-            json!({ "mountPath": target, "readOnly": read_only }),
-            place,
-        );
-    }
+    /// Mounts one entry of `volumes`.
+    fn mount_volume(&mut self, entry: &Value) {
+        let source = MountSource::from_entry(entry);
+        // The lifecycle settings of the service empty these folders at each start.
+        if source.is_in_memory(&self.project.model) {
+            return;
+        }
 
-    /// A file, or those of a folder, with their content as it is now.
-    fn files(&mut self, kind: &str, path: &Path, target: &str, read_only: bool, place: &Place) {
-        let (files, mode) = match content(path, self.project.trust.root()) {
-            Ok(read) => read,
-            Err(error) => {
-                return self.remarks.push((
-                    place.clone(),
-                    format!("{} does not get {target}: {error}", self.name),
-                ));
-            }
+        let path = text(entry, "/target");
+        let target = MountTarget {
+            path,
+            is_read_only: entry["read_only"] == true,
+            place: self.place("volumes", path),
         };
-        let single = files.first().filter(|(file, _)| file == path).map(|(file, _)| key(file));
-        let texts = files.into_iter().map(|(file, text)| (Place::of_file(file), text)).collect();
-        self.mount_texts(kind, (texts, mode), single.as_deref(), target, read_only, place);
+        match source {
+            // An `emptyDir` is removed with its pod, as an anonymous volume is by `down`.
+            MountSource::Anonymous => {
+                let volume = json!({ "emptyDir": {} });
+                let mount = json!({ "mountPath": path });
+                add_volume(&mut self.deployment, volume, mount, &target.place);
+            }
+            MountSource::Named(key) => self.mount_named_volume(key, entry, &target),
+            MountSource::Bind(host_path) if !TIME_ZONE_FILES.contains(&path) => {
+                self.mount_host_path(host_path, &target);
+            }
+            MountSource::Bind(_) | MountSource::Tmpfs => {}
+        }
     }
 
-    /// Mounts texts with this mode as the files of a folder, or as a single file with that key.
-    fn mount_texts(
-        &mut self,
-        kind: &str,
-        (texts, mode): (Vec<(Place, String)>, u32),
-        single: Option<&str>,
-        target: &str,
-        read_only: bool,
-        place: &Place,
-    ) {
-        let name = allowed(&format!("{}-{target}", self.deployment.name()));
-        let (field, volume) = match kind {
-            "Secret" => {
-                ("stringData", json!({ "secret": { "secretName": name, "defaultMode": mode } }))
+    fn mount_named_volume(&mut self, key: &str, entry: &Value, target: &MountTarget<'_>) {
+        let claim_name = self.project.volume_name(key);
+        let on_host = self.project.volume(key);
+        self.mount_claim(&claim_name, &on_host, target);
+
+        if let Some(subpath) = entry.pointer("/volume/subpath") {
+            let last = list(&self.deployment.json, MOUNTS).len() - 1;
+            let at = format!("{MOUNTS}/{last}/subPath");
+            pointer::set(&mut self.deployment.json, &at, subpath.clone());
+        }
+    }
+
+    /// Converts a bind mount into a claim, or into a ConfigMap with copies of the files.
+    fn mount_host_path(&mut self, host_path: &str, target: &MountTarget<'_>) {
+        let project = self.project;
+        let path = project.path(host_path);
+        // The name must be the same in every copy of the project.
+        let in_project = path.strip_prefix(&project.folder).unwrap_or(&path).display().to_string();
+
+        let is_refused = !project.trust.admits_path(&path);
+        if is_refused {
+            let refusal = project.trust.refuse_path(&path);
+            let message = format!("{refusal}; an empty volume is mounted at {}", target.path);
+            self.remarks.push((target.place.clone(), message));
+        }
+
+        if is_refused || needs_claim(&path, project.trust.root()) {
+            let claim_name = format!("folder-{in_project}");
+            self.mount_claim(&claim_name, &format!("folder {}", path.display()), target);
+            return;
+        }
+
+        // No ConfigMap is added if the files cannot be read.
+        let config_map_index = self.others.len();
+        self.mount_files(FileStore::ConfigMap, &path, target);
+        if let Some(config_map) = self.others.get_mut(config_map_index) {
+            annotate(config_map, BOUND_PATH, in_project);
+        }
+    }
+
+    /// Mounts one entry of `field`, which is `configs` or `secrets`.
+    fn mount_config_or_secret(&mut self, field: &str, store: FileStore, entry: &Value) {
+        let project = self.project;
+        let name = text(entry, "/source");
+        let definition = &project.model[field][name];
+        let target = MountTarget {
+            path: text(entry, "/target"),
+            is_read_only: true,
+            place: self.place(field, name),
+        };
+
+        let file = text(definition, "/file");
+        let path = project.path(file);
+        if !file.is_empty() && path.under(project.trust.root()).exists() {
+            self.mount_files(store, &path, &target);
+        } else if let Some(inline_text) = definition["content"].as_str() {
+            let place = project.written.place(&format!("/{field}/{name}/content"), "");
+            let content =
+                MountedContent::from_text(name, inline_text, Place { column: 0, ..place });
+            self.mount_content(store, content, &target);
+        } else if store == FileStore::Secret {
+            let content = MountedContent::from_text(name, STAND_IN_PASSWORD, target.place.clone());
+            self.mount_content(store, content, &target);
+            let message = format!("a stand-in replaces the secret {name}, which is in no file");
+            self.remarks.push((target.place, message));
+        } else {
+            let message = format!("{name} is no file, and {} does not get it", self.name);
+            self.remarks.push((target.place, message));
+        }
+    }
+
+    /// Mounts a claim, which outlives the pod. Services that use the same `name` share it.
+    /// `on_host` describes the volume or folder that it stands for.
+    fn mount_claim(&mut self, name: &str, on_host: &str, target: &MountTarget<'_>) {
+        let mut claim = new_claim(name, &target.place);
+        claim.json["metadata"]["annotations"] = json!({ VOLUME: on_host });
+        self.others.push(claim);
+
+        let volume = json!({ "persistentVolumeClaim": { "claimName": allowed(name) } });
+        let mount = json!({ "mountPath": target.path, "readOnly": target.is_read_only });
+        add_volume(&mut self.deployment, volume, mount, &target.place);
+    }
+
+    /// Mounts the current content of a file or folder, or adds a remark if it cannot be read.
+    fn mount_files(&mut self, store: FileStore, path: &Path, target: &MountTarget<'_>) {
+        match MountedContent::read(path, self.project.trust.root()) {
+            Ok(content) => self.mount_content(store, content, target),
+            Err(error) => {
+                let message = format!("{} does not get {}: {error}", self.name, target.path);
+                self.remarks.push((target.place.clone(), message));
             }
-            _ => ("data", json!({ "configMap": { "name": name, "defaultMode": mode } })),
+        }
+    }
+
+    /// Stores the content in a new ConfigMap or Secret, and mounts that.
+    fn mount_content(
+        &mut self,
+        store: FileStore,
+        content: MountedContent,
+        target: &MountTarget<'_>,
+    ) {
+        let name = allowed(&format!("{}-{}", self.deployment.name(), target.path));
+        let volume = store.volume(&name, content.mode);
+        let single_key = content.single_key.clone();
+        self.others.push(store.object(&name, content, &target.place));
+
+        let Some(key) = single_key else {
+            let mount = json!({ "mountPath": target.path, "readOnly": target.is_read_only });
+            add_volume(&mut self.deployment, volume, mount, &target.place);
+            return;
+        };
+
+        // A Sentinel saves its state in its config file, and does not start if it cannot write it.
+        if !target.is_read_only && self.service["command"].to_string().contains("sentinel") {
+            self.mount_writable_copy(volume, &key, target);
+            return;
+        }
+
+        let mount =
+            json!({ "mountPath": target.path, "subPath": key, "readOnly": target.is_read_only });
+        add_volume(&mut self.deployment, volume, mount, &target.place);
+    }
+
+    /// Mounts a writable copy of the file `key` of a volume. An init container makes the copy.
+    fn mount_writable_copy(&mut self, mut volume: Value, key: &str, target: &MountTarget<'_>) {
+        let place = &target.place;
+        let volumes_at = format!("{POD}/volumes");
+        let index = list(&self.deployment.json, &volumes_at).len();
+        let original_name = format!("volume-{index}");
+        // `add_volume` gives this name to the `emptyDir` below.
+        let copy_name = format!("volume-{}", index + 1);
+
+        volume["name"] = json!(original_name);
+        append(&mut self.deployment, &volumes_at, volume, place);
+
+        let init_container = json!({
+            "name": format!("copy-{index}"),
+            "image": self.service["image"],
+            "command": ["sh", "-c", format!("cp /from/{key} /to/{key}")],
+            "volumeMounts": [
+                { "name": original_name, "mountPath": "/from" },
+                { "name": copy_name, "mountPath": "/to" },
+            ],
+        });
+        append(&mut self.deployment, &format!("{POD}/initContainers"), init_container, place);
+
+        let mount = json!({ "mountPath": target.path, "subPath": key });
+        add_volume(&mut self.deployment, json!({ "emptyDir": {} }), mount, place);
+        self.deployment.places.insert(format!("{COPIED_FILE}{}", target.path), place.clone());
+    }
+}
+
+impl FileStore {
+    /// Returns a pod volume that refers to the object with this name.
+    fn volume(self, name: &str, mode: u32) -> Value {
+        match self {
+            Self::ConfigMap => json!({ "configMap": { "name": name, "defaultMode": mode } }),
+            Self::Secret => json!({ "secret": { "secretName": name, "defaultMode": mode } }),
+        }
+    }
+
+    /// Returns the ConfigMap or Secret that holds the content.
+    fn object(self, name: &str, content: MountedContent, place: &Place) -> Object {
+        let (kind, field) = match self {
+            Self::ConfigMap => ("ConfigMap", "data"),
+            Self::Secret => ("Secret", "stringData"),
         };
         let json =
             json!({ "apiVersion": "v1", "kind": kind, "metadata": { "name": name }, field: {} });
         let mut object = Object::made(json, place.clone());
-        for (written, text) in texts {
-            let at = pointer::join(
-                &format!("/{field}"),
-                &single.map_or_else(|| key(&written.file), str::to_owned),
-            );
-            pointer::set(&mut object.json, &at, json!(text));
-            object.places.insert(at, written);
-        }
-        self.others.push(object);
-        match single {
-            // It keeps what it learns in its configuration, and does not start where it cannot.
-            Some(key) if !read_only && self.service["command"].to_string().contains("sentinel") => {
-                self.copy(volume, key, target, place);
-            }
-            Some(key) => put(
-                &mut self.deployment,
-                volume,
-                json!({ "mountPath": target, "subPath": key, "readOnly": read_only }),
-                place,
-            ),
-            None => put(
-                &mut self.deployment,
-                volume,
-                json!({ "mountPath": target, "readOnly": read_only }),
-                place,
-            ),
-        }
-    }
 
-    /// Mounts a copy of a file, which can be written to.
-    fn copy(&mut self, mut volume: Value, key: &str, target: &str, place: &Place) {
-        let volumes = format!("{POD}/volumes");
-        let number = list(&self.deployment.json, &volumes).len();
-        let (from, to) = (format!("volume-{number}"), format!("volume-{}", number + 1));
-        volume["name"] = json!(from);
-        append(&mut self.deployment, &volumes, volume, place);
-        let copy = json!({
-            "name": format!("copy-{number}"), "image": self.service["image"], "command": ["sh", "-c", format!("cp /from/{key} /to/{key}")],
-            "volumeMounts": [{ "name": from, "mountPath": "/from" }, { "name": to, "mountPath": "/to" }],
-        });
-        append(&mut self.deployment, &format!("{POD}/initContainers"), copy, place);
-        put(
-            &mut self.deployment,
-            json!({ "emptyDir": {} }),
-            json!({ "mountPath": target, "subPath": key }),
-            place,
-        );
-        self.deployment.places.insert(format!("{COPIED}{target}"), place.clone());
+        for (source, text) in content.texts {
+            let key = content.single_key.clone().unwrap_or_else(|| config_map_key(&source.file));
+            let at = pointer::join(&format!("/{field}"), &key);
+            pointer::set(&mut object.json, &at, json!(text));
+            object.places.insert(at, source);
+        }
+        object
     }
 }
 
 impl Object {
-    /// The paths of the bound files that each new container of a service gets as the project has
-    /// them.
+    /// Returns the paths of the bind-mounted files that each new container of a service gets as a
+    /// fresh copy from the project.
     pub(crate) fn copied_files(&self) -> impl Iterator<Item = &str> {
-        self.places.keys().filter_map(|key| key.strip_prefix(COPIED))
+        self.places.keys().filter_map(|key| key.strip_prefix(COPIED_FILE))
     }
-}
-
-/// The name of a file as a key of a ConfigMap.
-fn key(file: &Path) -> String {
-    let name = file.file_name().unwrap_or_default().to_string_lossy();
-    name.replace(
-        |letter: char| !letter.is_ascii_alphanumeric() && !matches!(letter, '-' | '_' | '.'),
-        "_",
-    )
-}
-
-/// The text of a file, or of each in a folder, and the rights on the first.
-fn content(path: &Path, root: &Root) -> Result<(Vec<(PathBuf, String)>, u32), ManifestError> {
-    let unreadable = |cause| ManifestError::Unreadable { path: path.to_owned(), cause };
-    let mut files = vec![path.to_owned()];
-    if path.under(root).is_dir() {
-        let entries = root.entries(path);
-        // Hidden ones, such as `.env`, are for tools on the host, and often hold passwords.
-        let is_hidden = |file: &Path| key(file).starts_with('.');
-        files = entries
-            .map_err(unreadable)?
-            .into_iter()
-            .filter(|file| file.under(root).is_file() && !is_hidden(file))
-            .collect();
-        files.sort();
-    }
-    let mode = files
-        .first()
-        .map_or(Ok(0), |file| Ok(fs::metadata(file.under(root))?.permissions().mode()))
-        .map_err(unreadable)?;
-    let texts =
-        files.into_iter().map(|file| files::read_text(&file, root).map(|text| (file, text)));
-    Ok((texts.collect::<Result<_, _>>()?, mode & 0o777 | 0o444))
 }

@@ -1,4 +1,5 @@
-//! Sets aside the services that cannot be read in full, so that no rule judges half of one.
+//! Removes the Compose services that cannot be read in full, so that no rule judges an incomplete
+//! service.
 
 use super::{Project, Remarks, command::Command, service::memory_limit, unset::Usage};
 use crate::{
@@ -10,42 +11,49 @@ use crate::{
 };
 use serde_json::Value;
 
-/// A reference or a value that cannot be read.
+/// A service or an included project with a reference or a value that cannot be read.
 pub(super) struct Unread {
-    /// `None` for an included project, which may hold any service.
+    /// The name of the service. `None` for an included project, which may hold any service.
     pub(super) service: Option<String>,
     pub(super) place: Place,
-    /// Why, and what to do.
+    /// The cause and its remedy, for the report.
     pub(super) reason: String,
 }
 
+/// Describes a service or an included project that is left out.
+struct LeftOutPart {
+    subject: String,
+    fingerprint: String,
+    may_be_redis: bool,
+}
+
 impl Project {
-    /// Takes those services out of the model. What may be a Redis is untested; the rest gets a
-    /// remark.
+    /// Removes the unreadable services from the model. Those that may be a Redis are returned as
+    /// untested, and the others get a remark.
     pub(super) fn set_aside_unread(&mut self, remarks: &mut Remarks) -> Vec<Untested> {
-        let servers = map(&self.model, "/services")
+        let with_unreadable_values: Vec<Unread> = map(&self.model, "/services")
             .iter()
-            .filter(|(name, service)| self.may_be_server(name, service));
-        let values: Vec<Unread> =
-            servers.filter_map(|(name, service)| self.unreadable_value(name, service)).collect();
-        self.unread.extend(values);
+            .filter(|(name, service)| self.may_be_server(name, service))
+            .filter_map(|(name, service)| self.unreadable_value(name, service))
+            .collect();
+        self.unread.extend(with_unreadable_values);
+
         let mut untested = Vec::new();
         for Unread { service, place, reason } in &self.unread {
-            let (subject, fingerprint, may_be_redis) = match service {
-                None => ("an included project".to_owned(), reason.clone(), mentions_redis(reason)),
+            let part = match service {
+                None => LeftOutPart {
+                    subject: "an included project".to_owned(),
+                    fingerprint: reason.clone(),
+                    may_be_redis: mentions_redis(reason),
+                },
                 Some(name) => {
-                    let Some(service) = self.model["services"]
-                        .get_mut(name)
-                        .map(Value::take)
-                        .filter(Value::is_object)
-                    else {
-                        continue;
-                    };
-                    let may_be_redis = self.may_be_server(name, &service)
-                        || mentions_redis(&service["extends"].to_string());
-                    (format!("service {name}"), service.to_string(), may_be_redis)
+                    let definition = self.model["services"].get_mut(name).map(Value::take);
+                    let Some(definition) = definition.filter(Value::is_object) else { continue };
+                    self.describe_left_out_service(name, &definition)
                 }
             };
+
+            let LeftOutPart { subject, fingerprint, may_be_redis } = part;
             if may_be_redis {
                 untested.push(Untested {
                     subject,
@@ -58,11 +66,22 @@ impl Project {
                 remarks.push((place.clone(), format!("{subject} is left out, because {reason}")));
             }
         }
-        self.model["services"]
-            .as_object_mut()
-            .into_iter()
-            .for_each(|services| services.retain(|_, service| service.is_object()));
+
+        // Each service that was taken above has left a null behind.
+        if let Some(services) = self.model["services"].as_object_mut() {
+            services.retain(|_, service| service.is_object());
+        }
         untested
+    }
+
+    fn describe_left_out_service(&self, name: &str, service: &Value) -> LeftOutPart {
+        let may_be_redis =
+            self.may_be_server(name, service) || mentions_redis(&service["extends"].to_string());
+        LeftOutPart {
+            subject: format!("service {name}"),
+            fingerprint: service.to_string(),
+            may_be_redis,
+        }
     }
 
     fn may_be_server(&self, name: &str, service: &Value) -> bool {
@@ -70,42 +89,48 @@ impl Project {
             || self.looks_like_redis(name, service)
     }
 
+    /// Returns the first field of a service whose value cannot be read, if there is one.
     fn unreadable_value(&self, name: &str, service: &Value) -> Option<Unread> {
-        let is_unset =
-            |field: &str| self.unset_in(name).any(|(_, usage)| field.starts_with(&usage.field));
-        let targets = || list(service, "/volumes").iter().map(|mount| text(mount, "/target"));
-        let is_in_target = |usage: &Usage| {
-            usage.field == "volumes"
-                && usage.before.ends_with(':')
-                && usage.before.matches(':').count() == 1
-        };
-        let (field, problem) = if let Some(field) = ["entrypoint", "command"]
-            .into_iter()
-            .find(|field| Command::of(&service[field]).is_none())
+        for field in ["entrypoint", "command"] {
+            if Command::of(&service[field]).is_none() {
+                let problem = "has an open quote or an unquoted parenthesis: write it as a list";
+                return Some(self.unreadable_field(name, field, problem));
+            }
+        }
+
+        if let Some((field, None)) = memory_limit(service)
+            && !self.unset_in(name).any(|(_, usage)| field.starts_with(&usage.field))
         {
-            (field, "has an open quote or an unquoted parenthesis: write it as a list")
-        } else if let Some((field, None)) =
-            memory_limit(service).filter(|(field, _)| !is_unset(field))
-        {
-            (field, "is not a size: write one such as 256m")
-        } else if targets().any(|target| target.contains(':')) {
-            (
-                "volumes",
-                "has a name of one letter, which Docker Compose takes for a drive: use a longer \
-                 name",
-            )
-        } else if targets().any(|target| !target.starts_with('/'))
-            || self.unset_in(name).any(|(_, usage)| is_in_target(usage))
-        {
-            (
-                "volumes",
-                "has a target that is unknown or relative: write an absolute path, and set its \
-                 variables",
-            )
-        } else {
-            return None;
-        };
-        let reason = format!("`{}` of {name} {problem}", field.replace('/', "."));
-        Some(Unread { service: Some(name.into()), place: self.place(name, field, ""), reason })
+            let problem = "is not a size: write one such as 256m";
+            return Some(self.unreadable_field(name, field, problem));
+        }
+
+        let mounts = list(service, "/volumes");
+        if mounts.iter().any(|mount| text(mount, "/target").contains(':')) {
+            let problem = "has a name of one letter, which Docker Compose takes for a drive: use \
+                           a longer name";
+            return Some(self.unreadable_field(name, "volumes", problem));
+        }
+
+        let has_relative_target =
+            mounts.iter().any(|mount| !text(mount, "/target").starts_with('/'));
+        if has_relative_target || self.unset_in(name).any(|(_, usage)| begins_mount_target(usage)) {
+            let problem = "has a target that is unknown or relative: write an absolute path, and \
+                           set its variables";
+            return Some(self.unreadable_field(name, "volumes", problem));
+        }
+        None
     }
+
+    fn unreadable_field(&self, name: &str, field: &str, problem: &str) -> Unread {
+        let reason = format!("`{}` of {name} {problem}", field.replace('/', "."));
+        Unread { service: Some(name.into()), place: self.place(name, field, ""), reason }
+    }
+}
+
+/// Whether an unset variable stands at the start of a mount's target, as in `data:${DIR}`.
+fn begins_mount_target(usage: &Usage) -> bool {
+    usage.field == "volumes"
+        && usage.before.ends_with(':')
+        && usage.before.matches(':').count() == 1
 }

@@ -1,5 +1,5 @@
-//! Stand-ins for the variables that a checkout does not set. None of them decides what a Redis
-//! keeps.
+//! Chooses stand-in values for the Compose variables that a checkout does not set, and records
+//! where they are used. A stand-in never decides which data a Redis keeps.
 
 use super::{
     Project,
@@ -20,10 +20,10 @@ use crate::{
         render::secrets::STAND_IN_PASSWORD,
     },
 };
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, HashSet};
 
-/// Redis' own defaults for options on which no event depends.
+/// Redis options that affect the result of no event, each with Redis' own default.
 const HARMLESS_OPTIONS: [(&str, &str); 9] = [
     ("port", "6379"),
     ("bind", "0.0.0.0"),
@@ -36,29 +36,45 @@ const HARMLESS_OPTIONS: [(&str, &str); 9] = [
     ("maxmemory-policy", "noeviction"),
 ];
 
-/// One place where a service uses an unset variable.
+/// The key under which a service or a document records its uses of unset variables, by field.
+/// The records are part of the JSON, so they follow the service through `extends` and merging.
+///
+/// Each record is an array with the three positions below.
+pub(super) const USAGES: &str = "!unset";
+/// The name of the variable.
+const RECORD_NAME: usize = 0;
+/// The text before the variable.
+const RECORD_BEFORE: usize = 1;
+/// The whole value after interpolation. It is only there if the variable got no stand-in.
+const RECORD_INCOMPLETE_VALUE: usize = 2;
+
+/// A record keeps at most this many bytes of the text before a variable.
+const MAX_BYTES_BEFORE: usize = 64;
+
+/// One use of an unset variable in a service.
 pub(super) struct Usage {
     pub(super) service: String,
     /// The field of the service, such as `command`.
     pub(super) field: String,
-    /// The words of the field before the variable.
+    /// The text of the field before the variable.
     pub(super) before: String,
 }
 
 impl Usage {
-    /// The option of Redis whose value the variable is.
+    /// Returns the Redis option that gets the variable as its value: `port` for `--port ${PORT}`.
     pub(super) fn option(&self) -> Option<&str> {
-        let last = self.before.trim_end_matches(['"', '\'']).split_whitespace().next_back();
-        last?
-            .strip_prefix("--")
-            .filter(|_| ["command", "entrypoint"].contains(&self.field.as_str()))
+        if !["command", "entrypoint"].contains(&self.field.as_str()) {
+            return None;
+        }
+        let previous_word =
+            self.before.trim_end_matches(['"', '\'']).split_whitespace().next_back()?;
+        previous_word.strip_prefix("--")
     }
 
-    /// Whether the variable is a setting that no stand-in may choose, such as `appendonly`.
+    /// Whether the variable decides a setting that no stand-in may choose, such as `appendonly`.
     pub(super) fn decides(&self) -> bool {
-        self.option().is_some_and(|option| {
-            !is_password(option) && HARMLESS_OPTIONS.iter().all(|(name, _)| *name != option)
-        })
+        self.option()
+            .is_some_and(|option| !is_password(option) && harmless_default(option).is_none())
     }
 
     /// Whether the variable is the address that a server announces as its own.
@@ -66,27 +82,34 @@ impl Usage {
         self.option().is_some_and(|option| option.ends_with("-announce-ip"))
     }
 
+    /// Returns a value that fits this use of the variable `name`, if one can be guessed.
     fn stand_in(&self, name: &str) -> Option<&'static str> {
-        let (before, name) =
-            (self.before.rsplit(' ').next().unwrap_or_default(), name.to_lowercase());
+        if let Some(option) = self.option() {
+            return harmless_default(option);
+        }
+
+        let start_of_word = self.before.rsplit(' ').next().unwrap_or_default();
+        let name = name.to_lowercase();
         match self.field.as_str() {
-            _ if self.option().is_some() => HARMLESS_OPTIONS
-                .iter()
-                .find(|(option, _)| Some(*option) == self.option())
-                .map(|(_, value)| *value),
-            "image" if before.ends_with(':') => Some("7"),
+            "image" if start_of_word.ends_with(':') => Some("7"),
             "image" if name.contains("registry") => Some("docker.io"),
             "ports" | "expose" if name.contains("port") => Some("6379"),
             "ports" => Some("127.0.0.1"),
-            "volumes" if before.is_empty() => Some("./stand-in"),
+            "volumes" if start_of_word.is_empty() => Some("./stand-in"),
             "container_name" | "hostname" => Some("stand-in"),
-            _ => name.ends_with("port").then_some("6379"),
+            _ if name.ends_with("port") => Some("6379"),
+            _ => None,
         }
     }
 }
 
+/// Returns Redis' default for an option, or `None` if the option is not harmless.
+fn harmless_default(option: &str) -> Option<&'static str> {
+    HARMLESS_OPTIONS.iter().find(|(name, _)| *name == option).map(|(_, default)| *default)
+}
+
 impl Project {
-    /// The unset variables whose stand-in is the address of the host.
+    /// Returns the unset variables whose stand-in is the address of the host.
     pub(super) fn announced_variables(&self) -> Vec<&String> {
         self.unset
             .iter()
@@ -96,7 +119,7 @@ impl Project {
     }
 }
 
-/// The value for an unset variable. `example` is the one from a sample of the env file.
+/// Chooses the value for an unset variable. `example` is its value in a sample of the env file.
 pub(super) fn stand_in(name: &str, usages: &[Usage], example: Option<&String>) -> String {
     if is_password(name) || usages.iter().filter_map(Usage::option).any(is_password) {
         return STAND_IN_PASSWORD.into();
@@ -110,12 +133,12 @@ pub(super) fn stand_in(name: &str, usages: &[Usage], example: Option<&String>) -
     usages.iter().find_map(|usage| usage.stand_in(name)).unwrap_or_default().to_owned()
 }
 
-/// The key below which a service or a document keeps the uses of unset variables, by field. They
-/// follow it through `extends` and merging.
-pub(super) const USAGES: &str = "!unset";
-
-/// Fills in the variables of documents. The guard keeps a refusal, which the caller must check.
+/// Interpolates the variables in Compose documents, and records the unset ones under [`USAGES`].
+///
+/// Its methods return no error when a size limit is exceeded. The guard remembers that, and the
+/// caller must check it.
 pub(super) struct Filler<'f> {
+    /// The first layer that has a variable gives its value.
     pub(super) variables: [&'f Variables; 2],
     pub(super) stand_ins: &'f Variables,
     pub(super) guard: &'f Guard,
@@ -124,125 +147,177 @@ pub(super) struct Filler<'f> {
 impl Filler<'_> {
     pub(super) fn fill(&self, document: &mut Value) {
         self.fill_fields(document);
-        entries_mut(document, "services").for_each(|(_, service)| self.fill_fields(service));
+        for (_, service) in entries_mut(document, "services") {
+            self.fill_fields(service);
+        }
     }
 
+    /// Interpolates the fields of `owner`, which is a document or a service.
     fn fill_fields(&self, owner: &mut Value) {
         let Some(fields) = owner.as_object_mut() else { return };
-        let read =
-            fields.iter_mut().filter(|(field, _)| *field != "services" && !field.starts_with("x-"));
-        let usages =
-            read.map(|(field, value)| (field.clone(), self.fill_field(field, value))).collect();
-        fields.insert(USAGES.into(), usages);
+
+        let mut records_by_field = Map::new();
+        for (field, value) in &mut *fields {
+            if field != "services" && !field.starts_with("x-") {
+                let records = self.fill_field(field, value);
+                records_by_field.insert(field.clone(), Value::Array(records));
+            }
+        }
+        fields.insert(USAGES.into(), Value::Object(records_by_field));
     }
 
-    /// Returns the name of each unset variable with the text before it, and the whole value if it
-    /// got no stand-in.
+    /// Interpolates every string of a field. Returns a record for each use of an unset variable.
     fn fill_field(&self, field: &str, value: &mut Value) -> Vec<Value> {
-        let (mut usages, mut previous) = (Vec::new(), String::new());
-        strings_mut(value, &mut |text| {
-            let known = usages.len();
-            let mut stand_in = |name: &str, before: &str| {
-                let before =
-                    if before.is_empty() && field != "volumes" { &previous } else { before };
-                usages.push(json!([
-                    name,
-                    before[before.ceil_char_boundary(before.len().saturating_sub(64))..]
-                ]));
-                self.stand_ins.get(name).cloned().unwrap_or_default()
-            };
-            *text =
-                interpolate(text, &self.variables, &mut stand_in, self.guard).unwrap_or_default();
-            let lacking = usages[known..].iter_mut().find(|usage| {
-                usage[0].as_str().is_some_and(|name| !self.stand_ins.contains_key(name))
-            });
-            lacking
-                .and_then(Value::as_array_mut)
-                .into_iter()
-                .for_each(|usage| usage.push(text.as_str().into()));
-            previous.clone_from(text);
+        let mut records = Vec::new();
+        let mut previous = String::new();
+        strings_mut(value, &mut |string| {
+            *string = self.fill_string(field, string, &previous, &mut records);
+            previous.clone_from(string);
         });
-        usages
+        records
     }
 
-    /// Gives values to the variables, configs and secrets that only name a variable. The fields
-    /// must be in their long forms.
-    pub(super) fn pass_on(&self, document: &mut Value) {
-        let value_of = |name: &str| {
-            lookup(&self.variables, name)
-                .filter(|value| self.guard.spend(Cost::Text, value.len()).is_ok())
+    /// Returns `template` interpolated, and adds its unset variables to `records`. `previous` is
+    /// the string before it in the same field.
+    fn fill_string(
+        &self,
+        field: &str,
+        template: &str,
+        previous: &str,
+        records: &mut Vec<Value>,
+    ) -> String {
+        let first_new = records.len();
+        let mut on_unset = |name: &str, before: &str| {
+            records.push(json!([name, text_before_variable(field, before, previous)]));
+            self.stand_ins.get(name).cloned().unwrap_or_default()
         };
-        for (_, service) in entries_mut(document, "services")
-            .filter(|(_, service)| service["environment"].is_object())
-        {
-            let mut usages = Vec::new();
-            for (name, value) in
-                entries_mut(service, "environment").filter(|(_, value)| value.is_null())
-            {
-                *value = json!(value_of(name));
-                if value.is_null() && is_password(name) {
-                    *value = self.stand_ins.get(name).cloned().unwrap_or_default().into();
-                    usages.push(json!([name, "", format!("{name}=")]));
+        let filled =
+            interpolate(template, &self.variables, &mut on_unset, self.guard).unwrap_or_default();
+
+        let incomplete = records[first_new..].iter_mut().find(|record| self.lacks_stand_in(record));
+        if let Some(Value::Array(record)) = incomplete {
+            record.push(filled.as_str().into());
+        }
+        filled
+    }
+
+    fn lacks_stand_in(&self, record: &Value) -> bool {
+        record[RECORD_NAME].as_str().is_some_and(|name| !self.stand_ins.contains_key(name))
+    }
+
+    /// Gives values to the `environment` entries, configs and secrets that only name a variable.
+    /// The fields must be in their long forms.
+    pub(super) fn pass_on(&self, document: &mut Value) {
+        for (_, service) in entries_mut(document, "services") {
+            if service["environment"].is_object() {
+                self.inherit_environment(service);
+            }
+        }
+
+        for kind in ["configs", "secrets"] {
+            for (_, entry) in entries_mut(document, kind) {
+                if entry["environment"].is_string() {
+                    entry["content"] = json!(self.value_of(text(entry, "/environment")));
                 }
             }
-            merge(&[], &mut service[USAGES]["environment"], usages.into());
         }
-        for kind in ["configs", "secrets"] {
-            for (_, entry) in
-                entries_mut(document, kind).filter(|(_, entry)| entry["environment"].is_string())
-            {
-                entry["content"] = json!(value_of(text(entry, "/environment")));
+    }
+
+    /// Fills in the entries of a service's `environment` that have no value. Of the unset ones,
+    /// only passwords get a stand-in.
+    fn inherit_environment(&self, service: &mut Value) {
+        let mut records = Vec::new();
+        for (name, value) in entries_mut(service, "environment") {
+            if !value.is_null() {
+                continue;
+            }
+            *value = json!(self.value_of(name));
+            if value.is_null() && is_password(name) {
+                *value = self.stand_ins.get(name).cloned().unwrap_or_default().into();
+                records.push(json!([name, "", format!("{name}=")]));
             }
         }
+        merge(&[], &mut service[USAGES]["environment"], records.into());
+    }
+
+    /// Returns the value of a variable. `None` if it is unset or exceeds the guard's size limit.
+    fn value_of(&self, name: &str) -> Option<&String> {
+        let value = lookup(&self.variables, name)?;
+        self.guard.spend(Cost::Text, value.len()).ok()?;
+        Some(value)
     }
 }
 
-/// The entries of each service's `environment` in which an unset variable leaves a gap.
+/// Returns the end of the text before a variable. If the variable begins its string, that text is
+/// the previous string of the field, as in `["--port", "${PORT}"]`.
+fn text_before_variable<'t>(field: &str, before: &'t str, previous: &'t str) -> &'t str {
+    let before = if before.is_empty() && field != "volumes" { previous } else { before };
+    let start = before.ceil_char_boundary(before.len().saturating_sub(MAX_BYTES_BEFORE));
+    &before[start..]
+}
+
+/// Returns, by service, the names in `environment` whose values lack an unset variable.
 pub(super) fn incomplete(model: &Value) -> BTreeMap<String, Vec<String>> {
-    let of_service = |service: &Value| {
-        let values: HashSet<&str> = list(&service[USAGES], "/environment")
-            .iter()
-            .filter_map(|usage| usage[2].as_str())
-            .collect();
-        let has_gap = |name: &str, value: &str| {
-            values.contains(value) || values.contains(format!("{name}={value}").as_str())
-        };
-        map(service, "/environment")
-            .iter()
-            .filter(|(name, value)| value.as_str().is_some_and(|value| has_gap(name, value)))
-            .map(|(name, _)| name.clone())
-            .collect()
-    };
     map(model, "/services")
         .iter()
-        .map(|(name, service)| (name.clone(), of_service(service)))
+        .map(|(name, service)| (name.clone(), incomplete_entries(service)))
         .collect()
 }
 
-/// Takes the uses of unset variables out of a model. Returns those that may concern a Redis, by
-/// variable.
-pub(super) fn take_usages(model: &mut Value) -> BTreeMap<String, Vec<Usage>> {
-    let mut all = BTreeMap::<String, Vec<Usage>>::new();
-    let mut take = |service: &str, owner: &mut Value| {
-        let usages = pointer::remove(owner, &format!("/{USAGES}")).unwrap_or_default();
-        let is_of_redis = service.is_empty() || is_redis_service(service, owner);
-        for (field, uses) in map(&usages, "")
-            .iter()
-            .filter(|(field, _)| owner.get(field).is_some() || *field == "extends")
+fn incomplete_entries(service: &Value) -> Vec<String> {
+    let incomplete_values: HashSet<&str> = list(&service[USAGES], "/environment")
+        .iter()
+        .filter_map(|record| record[RECORD_INCOMPLETE_VALUE].as_str())
+        .collect();
+
+    let mut names = Vec::new();
+    for (name, value) in map(service, "/environment") {
+        let Some(value) = value.as_str() else { continue };
+        // The file may have had `environment` as a map or as a list of `NAME=value`.
+        if incomplete_values.contains(value)
+            || incomplete_values.contains(format!("{name}={value}").as_str())
         {
-            let uses = list(uses, "").iter().map(|usage| (text(usage, "/0"), text(usage, "/1")));
-            for (name, before) in
-                uses.filter(|(name, _)| is_of_redis || field == "image" && mentions_redis(name))
-            {
-                all.entry(name.into()).or_default().push(Usage {
+            names.push(name.clone());
+        }
+    }
+    names
+}
+
+/// Removes the records of unset variables from a model. Returns the uses that may concern a Redis,
+/// by variable.
+pub(super) fn take_usages(model: &mut Value) -> BTreeMap<String, Vec<Usage>> {
+    let mut by_variable = BTreeMap::new();
+    for (name, service) in entries_mut(model, "services") {
+        take_usages_from(name, service, &mut by_variable);
+    }
+    take_usages_from("", model, &mut by_variable);
+    by_variable
+}
+
+/// `owner` is the service with the name `service`, or the whole model if that name is empty.
+fn take_usages_from(
+    service: &str,
+    owner: &mut Value,
+    by_variable: &mut BTreeMap<String, Vec<Usage>>,
+) {
+    let records_by_field = pointer::remove(owner, &format!("/{USAGES}")).unwrap_or_default();
+    let concerns_redis = service.is_empty() || is_redis_service(service, owner);
+
+    for (field, records) in map(&records_by_field, "") {
+        if owner.get(field).is_none() && field != "extends" {
+            continue;
+        }
+        for record in list(records, "") {
+            let name = record[RECORD_NAME].as_str().unwrap_or_default();
+            let before = record[RECORD_BEFORE].as_str().unwrap_or_default();
+            let may_be_redis_image = field == "image" && mentions_redis(name);
+            if concerns_redis || may_be_redis_image {
+                by_variable.entry(name.into()).or_default().push(Usage {
                     service: service.into(),
                     field: field.clone(),
                     before: before.into(),
                 });
             }
         }
-    };
-    entries_mut(model, "services").for_each(|(name, service)| take(name, service));
-    take("", model);
-    all
+    }
 }

@@ -1,4 +1,4 @@
-//! Compose's syntax for variables: `${NAME:-default}`.
+//! Interpolates variables in the syntax of Docker Compose, such as `${NAME:-default}`.
 
 use crate::manifest::object::guard::{Cost, Guard, Refused};
 use serde_json::Value;
@@ -6,91 +6,119 @@ use std::collections::BTreeMap;
 
 pub(super) type Variables = BTreeMap<String, String>;
 
-/// The value from the first of the layers that has one.
+/// Returns a variable's value from the first layer that has it.
 pub(super) fn lookup<'v>(layers: &[&'v Variables], name: &str) -> Option<&'v String> {
     layers.iter().find_map(|layer| layer.get(name))
 }
 
-/// Fills in the variables of a text. `unset` gets the name of one that has neither a value nor a
-/// default, and the text before it.
+/// Replaces the variables in a text with their values.
+///
+/// `on_unset` gives the value of a variable that has neither a value nor a default. It is called
+/// with the variable's name and the text before it.
 pub(super) fn interpolate(
     text: &str,
     variables: &[&Variables],
-    unset: &mut dyn FnMut(&str, &str) -> String,
+    on_unset: &mut dyn FnMut(&str, &str) -> String,
     guard: &Guard,
 ) -> Result<String, Refused> {
-    let mut filled = String::new();
-    fill(text, variables, unset, &mut filled, guard)?;
-    Ok(filled)
+    let mut output = String::new();
+    interpolate_into(text, variables, on_unset, &mut output, guard)?;
+    Ok(output)
 }
 
-/// Calls `each` for every text of a value.
-pub(super) fn strings_mut(value: &mut Value, each: &mut dyn FnMut(&mut String)) {
+/// Calls `visit` for every string in a value, at any depth.
+pub(super) fn strings_mut(value: &mut Value, visit: &mut dyn FnMut(&mut String)) {
     match value {
-        Value::String(text) => each(text),
-        Value::Array(items) => items.iter_mut().for_each(|item| strings_mut(item, each)),
-        Value::Object(fields) => fields.values_mut().for_each(|field| strings_mut(field, each)),
+        Value::String(text) => visit(text),
+        Value::Array(items) => {
+            for item in items {
+                strings_mut(item, visit);
+            }
+        }
+        Value::Object(fields) => {
+            for field in fields.values_mut() {
+                strings_mut(field, visit);
+            }
+        }
         Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }
 
+/// Returns the length of the variable name at the start of a text, or 0 if there is none.
 fn name_length(text: &str) -> usize {
-    let length = text
-        .find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_')
-        .unwrap_or(text.len());
-    if text.starts_with(|first: char| first.is_ascii_digit()) { 0 } else { length }
+    if text.starts_with(|first: char| first.is_ascii_digit()) {
+        return 0;
+    }
+    text.find(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_').unwrap_or(text.len())
 }
 
-/// The text between `{` at the start and the brace that closes it, and the rest.
-fn braced(text: &str) -> Option<(&str, &str)> {
-    let (inner, mut depth) = (text.strip_prefix('{')?, 1);
-    let closes = |letter| {
-        depth += i32::from(letter == '{') - i32::from(letter == '}');
-        depth == 0
-    };
-    inner.find(closes).map(|end| (&inner[..end], &inner[end + 1..]))
+/// Splits `{inner}rest` into `inner` and `rest`. `None` if the text does not start with a brace, or
+/// that brace is not closed.
+fn split_braced(text: &str) -> Option<(&str, &str)> {
+    let inner = text.strip_prefix('{')?;
+    let mut depth = 1;
+    for (index, letter) in inner.char_indices() {
+        match letter {
+            '{' => depth += 1,
+            '}' => depth -= 1,
+            _ => {}
+        }
+        if depth == 0 {
+            return Some((&inner[..index], &inner[index + 1..]));
+        }
+    }
+    None
 }
 
-fn fill(
+/// Appends the interpolated text to `output`.
+fn interpolate_into(
     mut rest: &str,
     variables: &[&Variables],
-    unset: &mut dyn FnMut(&str, &str) -> String,
-    filled: &mut String,
+    on_unset: &mut dyn FnMut(&str, &str) -> String,
+    output: &mut String,
     guard: &Guard,
 ) -> Result<(), Refused> {
     while let Some((before, after)) = rest.split_once('$') {
-        filled.push_str(before);
-        let expression;
-        (expression, rest) = match braced(after) {
+        output.push_str(before);
+
+        let (expression, after_expression) = match split_braced(after) {
             Some(split) => split,
             // Compose refuses a brace that is not closed.
             None if after.starts_with('{') => {
-                filled.extend(["$", after]);
+                output.extend(["$", after]);
                 return Ok(());
             }
             None => after.split_at(name_length(after)),
         };
-        let (name, form) = expression.split_at(name_length(expression));
+        let (name, modifier) = expression.split_at(name_length(expression));
         if name.is_empty() {
+            // Both `$$` and a `$` without a name give one dollar sign.
             rest = after.strip_prefix('$').unwrap_or(after);
-            filled.push('$');
+            output.push('$');
             continue;
         }
-        let value =
-            lookup(variables, name).filter(|value| !value.is_empty() || !form.starts_with(':'));
-        let inserted = match (form.trim_start_matches(':').split_at_checked(1), value) {
+        rest = after_expression;
+
+        // With a colon, as in `${NAME:-default}`, an empty variable counts as unset.
+        let accepts_empty = !modifier.starts_with(':');
+        let value = lookup(variables, name).filter(|value| accepts_empty || !value.is_empty());
+        let operator_and_operand = modifier.trim_start_matches(':').split_at_checked(1);
+
+        // `-` gives the operand if the variable is unset, and `+` gives it if the variable is set.
+        let inserted = match (operator_and_operand, value) {
             (Some(("-", operand)), None) | (Some(("+", operand)), Some(_)) => {
-                fill(operand, variables, unset, filled, &guard.nest()?)?;
+                interpolate_into(operand, variables, on_unset, output, &guard.nest()?)?;
                 continue;
             }
             (Some(("+", _)), _) => continue,
             (_, Some(value)) => value.clone(),
-            (_, None) => unset(name, filled),
+            (_, None) => on_unset(name, output),
         };
         guard.spend(Cost::Text, inserted.len())?;
-        filled.push_str(&inserted);
+        output.push_str(&inserted);
     }
-    filled.push_str(rest);
+
+    output.push_str(rest);
     Ok(())
 }
 

@@ -1,5 +1,5 @@
-//! The names that Docker gives to the volumes of a project, and those of the claims that stand for
-//! them.
+//! Works out the names that Docker gives to the volumes of a Compose project, and the names of the
+//! PersistentVolumeClaims that stand for them.
 
 use super::{Project, VOLUME};
 use crate::manifest::{
@@ -10,19 +10,26 @@ use serde_json::Value;
 use std::collections::HashMap;
 
 impl Project {
-    /// The name that a volume has in any project.
+    /// Returns the name of a volume that has a `name` or is `external`. `None` if its name depends
+    /// on that of the project.
     fn fixed_volume_name<'p>(&'p self, key: &'p str) -> Option<&'p str> {
         let definition = &self.model["volumes"][key];
-        let named = definition["name"].as_str().or(definition["external"]["name"].as_str());
-        named.or((definition["external"] == true).then_some(key))
+        let explicit_name = definition["name"].as_str().or(definition["external"]["name"].as_str());
+        if explicit_name.is_none() && definition["external"] == true {
+            return Some(key);
+        }
+        explicit_name
     }
 
     fn name_on_host(&self, key: &str) -> String {
-        self.fixed_volume_name(key)
-            .map_or_else(|| format!("{}_{key}", text(&self.model, "/name")), str::to_owned)
+        match self.fixed_volume_name(key) {
+            Some(name) => name.to_owned(),
+            None => format!("{}_{key}", text(&self.model, "/name")),
+        }
     }
 
-    /// The name of a volume on the host, as far as the files decide it.
+    /// Returns the name of a volume on the host. It has no project prefix if the project's name is
+    /// only a guess.
     pub(super) fn volume_name(&self, key: &str) -> String {
         if self.is_named {
             self.name_on_host(key)
@@ -31,40 +38,45 @@ impl Project {
         }
     }
 
-    /// Which volume of the host a named volume is. A change of this text leaves the data behind.
+    /// Returns a text that identifies a named volume on the host. If this text changes between two
+    /// versions, the data is left behind.
     pub(super) fn volume(&self, key: &str) -> String {
-        let options = map(&self.model["volumes"][key], "/driver_opts")
-            .iter()
-            .filter(|(option, _)| *option != "o");
-        let options = options.map(|(option, value)| format!(", {option} {value}"));
-        [format!("volume {}", self.name_on_host(key))].into_iter().chain(options).collect()
+        let mut identity = format!("volume {}", self.name_on_host(key));
+        for (option, value) in map(&self.model["volumes"][key], "/driver_opts") {
+            if option != "o" {
+                identity.push_str(&format!(", {option} {value}"));
+            }
+        }
+        identity
     }
 }
 
-/// The old set, in which each claim has the name that its volume has in the new one. The names
-/// differ if only one version names its project.
+/// Renames each claim of `old` to the name that the same volume's claim has in `new`. The names
+/// differ if only one of the versions names its project.
 pub(crate) fn with_claim_names_of(new: &ManifestSet, mut old: ManifestSet) -> ManifestSet {
-    let by_volume: HashMap<&str, &str> = new
+    let claim_names_by_volume: HashMap<&str, &str> = new
         .objects
         .iter()
         .filter_map(|claim| Some((claim.annotation(VOLUME)?, claim.name())))
         .collect();
-    let mut renamed = HashMap::new();
+
+    let mut new_names = HashMap::new();
     for claim in &mut old.objects {
-        if let Some(&name) = claim.annotation(VOLUME).and_then(|volume| by_volume.get(volume)) {
-            renamed
-                .insert(std::mem::replace(&mut claim.json["metadata"]["name"], name.into()), name);
-        }
+        let Some(volume) = claim.annotation(VOLUME) else { continue };
+        let Some(&new_name) = claim_names_by_volume.get(volume) else { continue };
+        let old_name = std::mem::replace(&mut claim.json["metadata"]["name"], new_name.into());
+        new_names.insert(old_name, new_name);
     }
-    let volumes = old.objects.iter_mut().filter_map(|object| {
-        object.json.pointer_mut("/spec/template/spec/volumes")?.as_array_mut()
-    });
-    for name in volumes
-        .flatten()
-        .filter_map(|volume| volume.pointer_mut("/persistentVolumeClaim/claimName"))
-    {
-        if let Some(&new) = renamed.get(name) {
-            *name = Value::from(new);
+
+    for workload in &mut old.objects {
+        let volumes = workload.json.pointer_mut("/spec/template/spec/volumes");
+        let Some(Value::Array(volumes)) = volumes else { continue };
+        for volume in volumes {
+            if let Some(claim_name) = volume.pointer_mut("/persistentVolumeClaim/claimName")
+                && let Some(&new_name) = new_names.get(&*claim_name)
+            {
+                *claim_name = Value::from(new_name);
+            }
         }
     }
     old

@@ -1,6 +1,8 @@
-//! Says in the words of Docker Compose what rules and targets say in those of Kubernetes.
+//! Translates the Kubernetes terms in the messages of rules and targets into those of Docker
+//! Compose.
 
-const PHRASES: [(&str, &str); 17] = [
+/// Replaced wherever they occur, in this order.
+const SUBSTRINGS: [(&str, &str); 17] = [
     ("Deployment default/", "service "),
     ("Service default/", "service "),
     ("PersistentVolumeClaim default/", "volume "),
@@ -19,6 +21,8 @@ const PHRASES: [(&str, &str); 17] = [
     ("these manifests", "these Compose files"),
     ("an emptyDir", "an anonymous volume"),
 ];
+
+/// Replaced only as whole words.
 const WORDS: [(&str, &str); 8] = [
     ("pod", "container"),
     ("pods", "containers"),
@@ -30,18 +34,24 @@ const WORDS: [(&str, &str); 8] = [
     ("StatefulSet", "service"),
 ];
 
-/// The text for a reader of Compose files. Names and paths that only contain such a word stay.
+/// Rewrites a message for a reader of Compose files. Names and paths that only contain a Kubernetes
+/// term stay as they are.
 pub(crate) fn in_compose_words(text: &str) -> String {
-    let text = PHRASES.iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to));
-    let translated = |part: &str| {
-        let word = part.trim_end_matches([' ', '\n', '.', ',', ';', ':', ')']);
-        let word = word.strip_suffix("'s").unwrap_or(word);
-        WORDS
-            .iter()
-            .find(|(from, _)| *from == word)
-            .map_or_else(|| part.to_owned(), |(_, to)| part.replacen(word, to, 1))
-    };
-    text.split_inclusive([' ', '\n']).map(translated).collect()
+    let mut text = text.to_owned();
+    for (kubernetes, compose) in SUBSTRINGS {
+        text = text.replace(kubernetes, compose);
+    }
+    text.split_inclusive([' ', '\n']).map(translate_word).collect()
+}
+
+/// Translates one word, and keeps the `'s`, punctuation and whitespace that follow it in `token`.
+fn translate_word(token: &str) -> String {
+    let word = token.trim_end_matches([' ', '\n', '.', ',', ';', ':', ')']);
+    let word = word.strip_suffix("'s").unwrap_or(word);
+    match WORDS.iter().find(|(kubernetes, _)| *kubernetes == word) {
+        Some((_, compose)) => token.replacen(word, compose, 1),
+        None => token.to_owned(),
+    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Compose files as they are written: where each field stands.
+//! Keeps Compose files as they were written, to find the file and line of each field in the merged
+//! model of a project.
 
 use crate::{
     base::root::Root,
@@ -19,7 +20,7 @@ use std::{collections::HashMap, path::Path, sync::Arc};
 pub(super) struct File {
     pub(super) text: String,
     pub(super) documents: Vec<Arc<Object>>,
-    /// A key that its mapping has already. Docker Compose refuses such a file.
+    /// The location of the first duplicate key. Docker Compose refuses a file that has one.
     pub(super) repeated_key: Option<Place>,
 }
 
@@ -30,112 +31,146 @@ impl File {
             yaml::read_as(Dialect::Compose, &text, &Arc::new(path.to_owned())).map_err(
                 |error| ManifestError::NotYaml { place: error.place, words: error.words },
             )?;
-        // In this dialect the reader remarks on nothing else.
+
+        // For Compose files, the YAML reader remarks only on duplicate keys.
         let repeated_key = remarks.into_iter().next().map(|(place, _)| place);
         Ok(Self { text, repeated_key, documents: documents.into_iter().map(Arc::new).collect() })
     }
 
-    /// The services of all its documents.
+    /// Returns the services of all documents in the file.
     pub(super) fn services(&self) -> impl Iterator<Item = (&String, &Value)> {
         self.documents.iter().flat_map(|document| map(&document.json, "/services"))
     }
+
+    /// Returns the location where `wanted` first occurs in the file's text.
+    fn place_of_text(&self, wanted: &str) -> Option<Place> {
+        for (line, number) in self.text.lines().zip(1..) {
+            if let Some(offset) = line.find(wanted) {
+                let in_file = self.documents.first()?.place.clone();
+                return Some(Place { line: number, column: offset as u64 + 1, ..in_file });
+            }
+        }
+        None
+    }
 }
 
-/// The lines that a project's model comes from.
+/// Maps the fields of a project's model to the lines that they come from.
 #[derive(Default)]
 pub(super) struct Written {
     pub(super) files: Vec<Arc<File>>,
-    /// For a pointer such as `/services/redis`, each document and pointer that defines it. A later
-    /// one overrides an earlier one.
-    definitions: HashMap<String, Vec<(Arc<Object>, String)>>,
+    /// The definitions of each resource, by a pointer such as `/services/redis`. A later definition
+    /// overrides an earlier one.
+    definitions: HashMap<String, Vec<ResourceDefinition>>,
 }
 
 impl Written {
+    /// Records the resources that a document defines.
     pub(super) fn add(&mut self, document: &Arc<Object>) {
         for kind in ["/services", "/volumes", "/networks", "/configs", "/secrets"] {
-            for at in map(&document.json, kind).keys().map(|name| pointer::join(kind, name)) {
-                self.definitions.entry(at.clone()).or_default().push((Arc::clone(document), at));
+            for name in map(&document.json, kind).keys() {
+                let at = pointer::join(kind, name);
+                let definitions = self.definitions.entry(at.clone()).or_default();
+                definitions.push(ResourceDefinition { document: Arc::clone(document), at });
             }
         }
     }
 
-    /// Adds a service of a file to the definitions of the service that extends it.
+    /// Records that the service `heir` extends the service `base` of `file`.
     pub(super) fn inherit(&mut self, heir: &str, file: &File, base: &str) {
-        let [heir, base] = [heir, base].map(|service| pointer::join("/services", service));
-        let documents =
-            file.documents.iter().filter(|document| document.places.contains_key(&base));
-        self.definitions
-            .entry(heir)
-            .or_default()
-            .extend(documents.map(|document| (Arc::clone(document), base.clone())));
+        let base_at = pointer::join("/services", base);
+        let definitions = self.definitions.entry(pointer::join("/services", heir)).or_default();
+        for document in &file.documents {
+            if document.places.contains_key(&base_at) {
+                let document = Arc::clone(document);
+                definitions.push(ResourceDefinition { document, at: base_at.clone() });
+            }
+        }
     }
 
-    /// Where a field stands, or its entry with that key or text. If no file has the field, where
-    /// its parent stands.
+    /// Returns the location of the field at a pointer, or that of its nearest parent if no file has
+    /// the field. Unless `holding` is empty, the field's entry with that key or text is preferred.
     pub(super) fn place(&self, at: &str, holding: &str) -> Place {
-        let (resource, field) =
-            at.split_at(at.match_indices('/').nth(2).map_or(at.len(), |(end, _)| end));
-        let definitions = || self.definitions.get(resource).into_iter().flatten().rev();
-        let entry = |(document, at): &(Arc<Object>, String)| {
-            ["", "/!override"]
-                .iter()
-                .find_map(|tag| place_of_entry(document, &format!("{at}{field}{tag}"), holding))
-        };
-        let whole = |field: &str| {
-            definitions().find_map(|(document, at)| document.places.get(&format!("{at}{field}")))
-        };
-        let above = || {
-            std::iter::successors(Some(field.trim_end_matches('/')), |field| {
-                Some(field.rsplit_once('/')?.0)
-            })
-            .find_map(whole)
-        };
-        definitions()
-            .filter(|_| !holding.is_empty())
-            .find_map(entry)
-            .or_else(|| above().cloned())
-            .unwrap_or_default()
+        // `/services/redis/ports` is the resource `/services/redis` and the field `/ports`.
+        let third_slash = at.match_indices('/').nth(2).map_or(at.len(), |(index, _)| index);
+        let (resource, field) = at.split_at(third_slash);
+        let Some(definitions) = self.definitions.get(resource) else { return Place::default() };
+
+        if !holding.is_empty() {
+            for definition in definitions.iter().rev() {
+                if let Some(place) = definition.place_of_entry(field, holding) {
+                    return place;
+                }
+            }
+        }
+
+        let mut candidate = Some(field.trim_end_matches('/'));
+        while let Some(field) = candidate {
+            for definition in definitions.iter().rev() {
+                if let Some(place) = definition.place_of_field(field) {
+                    return place;
+                }
+            }
+            candidate = pointer::parent(field);
+        }
+        Place::default()
     }
 
-    /// The first line that uses a variable.
+    /// Returns the location of the first use of a variable.
     pub(super) fn place_of_variable(&self, name: &str) -> Place {
-        let line = |wanted: &String| {
-            self.files.iter().find_map(|file| {
-                let (at, number) = file
-                    .text
-                    .lines()
-                    .zip(1..)
-                    .find_map(|(line, number)| Some((line.find(wanted)?, number)))?;
-                Some(Place {
-                    line: number,
-                    column: at as u64 + 1,
-                    ..file.documents.first()?.place.clone()
-                })
-            })
-        };
-        [format!("${{{name}"), format!("${name}"), name.to_owned()]
-            .iter()
-            .find_map(line)
-            .unwrap_or_default()
+        for spelling in [format!("${{{name}"), format!("${name}"), name.to_owned()] {
+            if let Some(place) = self.files.iter().find_map(|file| file.place_of_text(&spelling)) {
+                return place;
+            }
+        }
+        Place::default()
     }
 }
 
-/// The last entry of a list that has exactly this name or path, else the first that contains it. Of
-/// a map, the entry with this key.
-fn place_of_entry(document: &Object, at: &str, holding: &str) -> Option<Place> {
-    let is_exact = |entry: &Value| {
-        let mut texts = Vec::new();
-        every_text(entry, &mut texts);
-        texts
-            .iter()
-            .flat_map(|text| text.split(['=', ':']))
-            .any(|part| part.trim_end_matches('/') == holding)
-    };
-    let exact = document.items_at(at).filter(|(_, entry)| is_exact(entry)).last();
+/// The part of one document that defines a service, volume, network, config or secret.
+struct ResourceDefinition {
+    document: Arc<Object>,
+    /// The pointer to that part.
+    at: String,
+}
+
+impl ResourceDefinition {
+    fn place_of_field(&self, field: &str) -> Option<Place> {
+        self.document.places.get(&format!("{}{field}", self.at)).cloned()
+    }
+
+    /// Returns the location of an entry of a field, which may have the tag `!override`.
+    fn place_of_entry(&self, field: &str, wanted: &str) -> Option<Place> {
+        for tag in ["", "/!override"] {
+            let field_at = format!("{}{field}{tag}", self.at);
+            let entry_at = pointer_to_entry(&self.document, &field_at, wanted);
+            if let Some(place) = self.document.places.get(&entry_at) {
+                return Some(place.clone());
+            }
+        }
+        None
+    }
+}
+
+/// Returns the pointer to an entry of the list or map at `at`.
+///
+/// In a list, that is the last entry with exactly the name or path `wanted`, or else the first that
+/// contains it. In a map, it is the entry with the key `wanted`.
+fn pointer_to_entry(document: &Object, at: &str, wanted: &str) -> String {
+    let exact = document.items_at(at).filter(|(_, entry)| has_exact_part(entry, wanted)).last();
     let item = exact
-        .or_else(|| document.items_at(at).find(|(_, entry)| entry.to_string().contains(holding)));
-    document
-        .places
-        .get(&item.map_or_else(|| pointer::join(at, holding), |(entry, _)| entry))
-        .cloned()
+        .or_else(|| document.items_at(at).find(|(_, entry)| entry.to_string().contains(wanted)));
+    match item {
+        Some((item_at, _)) => item_at,
+        None => pointer::join(at, wanted),
+    }
+}
+
+/// Whether `wanted` is one whole part of an entry such as `NAME=value` or `source:target`.
+fn has_exact_part(entry: &Value, wanted: &str) -> bool {
+    let mut texts = Vec::new();
+    every_text(entry, &mut texts);
+    texts
+        .iter()
+        .flat_map(|text| text.split(['=', ':']))
+        .any(|part| part.trim_end_matches('/') == wanted)
 }

@@ -1,4 +1,5 @@
-//! Copies the files of a build that kustomize cannot take from the user's folder as they are.
+//! Copies the files of a kustomize build into a temporary folder, and edits the kustomizations
+//! there. This serves builds that kustomize cannot run on the user's files as they are.
 
 use super::{Build, RENDERED_CHARTS, secrets};
 use crate::{
@@ -19,125 +20,154 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// Fields whose entries name further files.
-const PLUGINS: [&str; 3] = ["/generators", "/transformers", "/validators"];
+/// Fields that list plugin configurations, which may name further files.
+const PLUGIN_FIELDS: [&str; 3] = ["/generators", "/transformers", "/validators"];
 
+/// Whether a kustomization names a file outside its own folder.
 pub(super) fn reads_outside(kustomization: &Kustomization) -> bool {
-    kustomization.references().iter().any(|path| {
-        path.under(&kustomization.root).is_file()
-            && !path.starts_with(files::normal(&kustomization.folder))
-    })
+    let folder = files::normal(&kustomization.folder);
+    kustomization
+        .references()
+        .iter()
+        .any(|path| path.under(&kustomization.root).is_file() && !path.starts_with(&folder))
 }
 
-/// Copies the files below `root`, under their absolute paths and with their charts rendered.
-/// Returns the copy of `target`.
+/// Copies the files that the kustomization in `target` needs to their absolute paths below `root`.
+/// `helmCharts` are replaced with the rendered `charts`. Returns the copy of `target`.
 pub(super) fn write(
     root: &Path,
     target: &Path,
     build: &Build,
     charts: &BTreeMap<PathBuf, ManifestSet>,
 ) -> io::Result<PathBuf> {
-    let (copy, all) = (
-        Mirror(root),
-        Kustomization::read_all_from(target, build.edited.as_ref(), Root::CURRENT)
-            .map_err(io::Error::other)?,
-    );
-    for kustomization in &all {
-        named_files(kustomization, &build.trust)?
-            .iter()
-            .try_for_each(|file| copy.write(file, fs::read(file)?))?;
+    let mirror = Mirror { root };
+    let kustomizations = Kustomization::read_all_from(target, build.edited.as_ref(), Root::CURRENT)
+        .map_err(io::Error::other)?;
+
+    for kustomization in &kustomizations {
+        for file in files_to_copy(kustomization, &build.trust)? {
+            mirror.write(&file, fs::read(&file)?)?;
+        }
     }
-    for mut kustomization in all {
+
+    for mut kustomization in kustomizations {
         secrets::take_out(&mut kustomization);
         let Kustomization { folder, mut object, .. } = kustomization;
         if build.is_unrestricted {
-            copy.take_in(&mut object.json, &folder, &build.trust)?;
+            mirror.move_outside_files_in(&mut object.json, &folder, &build.trust)?;
         }
-        if let Some(set) = charts.get(&folder) {
-            object
-                .json
-                .as_object_mut()
-                .into_iter()
-                .for_each(|fields| fields.retain(|field, _| !field.starts_with("helm")));
+
+        if let Some(rendered) = charts.get(&folder) {
+            if let Some(fields) = object.json.as_object_mut() {
+                fields.retain(|field, _| !field.starts_with("helm"));
+            }
             append(&mut object.json, "/resources", RENDERED_CHARTS);
-            copy.write(&folder.join(RENDERED_CHARTS), set.to_yaml().map_err(io::Error::other)?)?;
+            let yaml = rendered.to_yaml().map_err(io::Error::other)?;
+            mirror.write(&folder.join(RENDERED_CHARTS), yaml)?;
         }
         if folder == target {
             append(&mut object.json, "/buildMetadata", "originAnnotations");
         }
-        copy.write(
-            &files::kustomization_in(&folder, Root::CURRENT)
-                .unwrap_or_else(|| folder.join("kustomization.yaml")),
-            object.json.to_string(),
-        )?;
+
+        let file = files::kustomization_in(&folder, Root::CURRENT)
+            .unwrap_or_else(|| folder.join("kustomization.yaml"));
+        mirror.write(&file, object.json.to_string())?;
     }
-    Ok(copy.path(target))
+    Ok(mirror.path(target))
 }
 
+/// Appends an entry to the list at a pointer, which is created if it is missing.
 fn append(kustomization: &mut Value, at: &str, entry: &str) {
-    let entries = list(kustomization, at).iter().cloned().chain([json!(entry)]).collect();
-    pointer::set(kustomization, at, entries);
+    let mut entries = list(kustomization, at).to_vec();
+    entries.push(json!(entry));
+    pointer::set(kustomization, at, Value::Array(entries));
 }
 
-fn named_files(kustomization: &Kustomization, trust: &Trust) -> io::Result<Vec<PathBuf>> {
+/// Returns the existing files that kustomize may read for a kustomization.
+fn files_to_copy(kustomization: &Kustomization, trust: &Trust) -> io::Result<Vec<PathBuf>> {
     let Kustomization { folder, object, .. } = kustomization;
     let mut paths = kustomization.references();
-    for way in PLUGINS.iter().flat_map(|at| list(&object.json, at)).filter_map(Value::as_str) {
-        let own = files::normal(&folder.join(way));
-        paths.extend(
-            files::walk(if own.is_dir() { &own } else { folder }, Root::CURRENT)
-                .map_err(io::Error::other)?
-                .files,
-        );
+
+    let plugins = PLUGIN_FIELDS.iter().flat_map(|at| list(&object.json, at));
+    for plugin in plugins.filter_map(Value::as_str) {
+        let plugin_path = files::normal(&folder.join(plugin));
+        let searched = if plugin_path.is_dir() { &plugin_path } else { folder };
+        let tree = files::walk(searched, Root::CURRENT).map_err(io::Error::other)?;
+        paths.extend(tree.files);
     }
-    // Kustomize reads no other file without `take_in`, and any word may happen to be a path.
-    let is_read = |path: &PathBuf| {
-        if path.starts_with(folder) {
-            trust.admits_path(path)
-        } else {
-            files::is_manifest_name(path) && trust.is_inside(path)
-        }
-    };
-    Ok(paths.into_iter().filter(|path| path.is_file() && is_read(path)).collect())
+
+    Ok(paths
+        .into_iter()
+        .filter(|path| path.is_file() && may_be_read(path, folder, trust))
+        .collect())
 }
 
-/// A folder that stands for `/`.
-struct Mirror<'r>(&'r Path);
+/// Whether kustomize may read a file for the kustomization in `folder`.
+///
+/// Outside the folder only manifests count. Kustomize reads no other file there unless it is moved
+/// in, and any word of a kustomization may happen to be a path.
+fn may_be_read(file: &Path, folder: &Path, trust: &Trust) -> bool {
+    if file.starts_with(folder) {
+        trust.admits_path(file)
+    } else {
+        files::is_manifest_name(file) && trust.is_inside(file)
+    }
+}
+
+/// A folder that holds copies of files under their absolute paths.
+struct Mirror<'r> {
+    /// Stands for `/`.
+    root: &'r Path,
+}
 
 impl Mirror<'_> {
+    /// Returns the path of the copy of `original`.
     fn path(&self, original: &Path) -> PathBuf {
-        self.0
-            .components()
-            .chain(original.components().filter(|part| matches!(part, Component::Normal(_))))
-            .collect()
+        let names = original.components().filter(|part| matches!(part, Component::Normal(_)));
+        self.root.components().chain(names).collect()
     }
 
     fn write(&self, original: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
-        fs::create_dir_all(self.path(original).with_file_name(""))?;
-        fs::write(self.path(original), content)
+        let copy = self.path(original);
+        fs::create_dir_all(copy.with_file_name(""))?;
+        fs::write(copy, content)
     }
 
-    /// Moves the files that a kustomization names outside its folder into it. Kustomize keeps its
-    /// restriction, so it reads nothing else.
-    fn take_in(&self, value: &mut Value, folder: &Path, trust: &Trust) -> io::Result<()> {
+    /// Copies the files that a kustomization names outside its folder into that folder, and
+    /// rewrites their paths in `value`. Kustomize keeps its load restriction, so it reads nothing
+    /// else.
+    fn move_outside_files_in(
+        &self,
+        value: &mut Value,
+        folder: &Path,
+        trust: &Trust,
+    ) -> io::Result<()> {
         match value {
             Value::Array(items) => {
-                items.iter_mut().try_for_each(|item| self.take_in(item, folder, trust))
-            }
-            Value::Object(fields) => fields
-                .iter_mut()
-                .filter(|(key, _)| *key != "literals")
-                .try_for_each(|(_, field)| self.take_in(field, folder, trust)),
-            Value::String(word) => {
-                let (key, way) = word.split_at(word.find('=').map_or(0, |sign| sign + 1));
-                let (file, inside) = (folder.join(way), way.replace("..", PARENT));
-                if way.contains("../") && file.is_file() && trust.admits_path(&file) {
-                    self.write(&folder.join(&inside), fs::read(file)?)?;
-                    *word = format!("{key}{inside}");
+                for item in items {
+                    self.move_outside_files_in(item, folder, trust)?;
                 }
-                Ok(())
             }
-            _ => Ok(()),
+            Value::Object(fields) => {
+                for (key, field) in fields {
+                    if key != "literals" {
+                        self.move_outside_files_in(field, folder, trust)?;
+                    }
+                }
+            }
+            Value::String(entry) => {
+                // The entry is `PATH` or `KEY=PATH`.
+                let path_start = entry.find('=').map_or(0, |sign| sign + 1);
+                let (key, path) = entry.split_at(path_start);
+                let file = folder.join(path);
+                if path.contains("../") && file.is_file() && trust.admits_path(&file) {
+                    let path_inside = path.replace("..", PARENT);
+                    self.write(&folder.join(&path_inside), fs::read(file)?)?;
+                    *entry = format!("{key}{path_inside}");
+                }
+            }
+            _ => {}
         }
+        Ok(())
     }
 }

@@ -1,5 +1,7 @@
-//! Lets kustomize render a kustomization, and keeps its words when it refuses; it interprets
-//! nothing.
+//! Renders a kustomization with kustomize, and reports kustomize's own message if that fails.
+//!
+//! This module does not interpret the kustomization. It builds a temporary wrapper or a copy that
+//! asks for origin annotations, so that each object can be traced to its source file.
 
 mod copy;
 pub(super) mod secrets;
@@ -28,22 +30,30 @@ use serde_json::json;
 use std::{
     collections::BTreeMap,
     hash::{BuildHasher, Hasher, RandomState},
+    io,
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
-/// The file that takes the place of `helmCharts` in the copy of a kustomization.
+/// The file that replaces `helmCharts` in the copy of a kustomization.
 pub(in crate::manifest) const RENDERED_CHARTS: &str = "helm-charts.rendered.yaml";
 
-/// What kustomize is asked to build.
+/// Parts of kustomize's messages that show that it could not fetch a remote resource.
+const NETWORK_ERRORS: [&str; 6] =
+    ["git fetch", "git cmd", "'git' program", "Get \"http", "HTTP Error", program::TIMED_OUT];
+
+/// Parts of kustomize's messages that show that the build needs further command-line options.
+const OPTION_ERRORS: [&str; 3] = ["external plugin", "plugin root", "security;"];
+
+/// A kustomization to build, and how to build it.
 #[derive(Debug)]
 pub(in crate::manifest) struct Build {
     pub(in crate::manifest) folder: PathBuf,
-    /// Takes the place of the folder's kustomization.
+    /// Replaces the folder's own kustomization.
     pub(in crate::manifest) edited: Option<Kustomization>,
-    /// As with Flux, a kustomization may read files outside its folder.
+    /// Whether a kustomization may read files outside its folder, as it may with Flux.
     pub(in crate::manifest) is_unrestricted: bool,
-    /// Files of secrets are missing, and it is built without them.
+    /// Whether secret files are missing, and the build goes on without them.
     pub(in crate::manifest) lacks_secrets: bool,
     pub(in crate::manifest) trust: Trust,
 }
@@ -59,11 +69,12 @@ impl Build {
         }
     }
 
+    /// Reads the kustomization and all those that it includes.
     pub(in crate::manifest) fn kustomizations(&self) -> Result<Vec<Kustomization>, ManifestError> {
         Kustomization::read_all_from(&self.folder, self.edited.as_ref(), self.trust.root())
     }
 
-    /// The objects of the output, placed in their sources.
+    /// Parses kustomize's output, and gives each object its location in the source files.
     pub(in crate::manifest) fn objects(
         &self,
         given: &Path,
@@ -71,13 +82,14 @@ impl Build {
         rendered_in: &Path,
         charts: BTreeMap<PathBuf, ManifestSet>,
     ) -> Result<ManifestSet, ManifestError> {
-        let file = files::kustomization_in(&self.folder, self.trust.root())
-            .unwrap_or_else(|| self.folder.clone());
+        let root = self.trust.root();
+        let file = kustomization_file(&self.folder, root);
         let mut set = ManifestSet::default();
-        for words in &output.warnings {
-            set.remark(Place::of_file(files::normal(&file)), words.clone());
+        for warning in &output.warnings {
+            set.remark(Place::of_file(files::normal(&file)), warning.clone());
         }
-        // The places in kustomize's output say nothing to the user: the kustomization stands for
+
+        // Lines of kustomize's output mean nothing to the user. The kustomization file stands for
         // them until the origin is found.
         set.read_in(&output.text, &file).map_err(|error| match error {
             ManifestError::NotYaml { words, .. } | ManifestError::NotAnObject { words, .. } => {
@@ -85,18 +97,18 @@ impl Build {
             }
             other => other,
         })?;
-        let mut origins = Origins::new(
-            Naming::new(given, self.trust.root())?,
-            self.kustomizations()?,
-            rendered_in,
-        );
-        charts.into_iter().for_each(|(folder, set)| {
-            origins.add_source(folder.join(RENDERED_CHARTS), set.objects);
-        });
         for (place, _) in &mut set.remarks {
             *place = Place::of_file(&*place.file);
         }
-        set.objects.retain(|object| !self.lacks_secrets || !secrets::is_incomplete(object));
+        if self.lacks_secrets {
+            set.objects.retain(|object| !secrets::is_incomplete(object));
+        }
+
+        let naming = Naming::new(given, root)?;
+        let mut origins = Origins::new(naming, self.kustomizations()?, rendered_in);
+        for (folder, rendered) in charts {
+            origins.add_source(folder.join(RENDERED_CHARTS), rendered.objects);
+        }
         for object in &mut set.objects {
             origins.place(object);
         }
@@ -104,140 +116,161 @@ impl Build {
     }
 }
 
-/// Renders a folder, through a throw-away kustomization outside the user's tree that asks for each
-/// object's origin. Origins are relative to the folder that comes with the output. `charts` has the
-/// objects of each kustomization's `helmCharts`, by its absolute folder.
+/// Runs kustomize for a build, through a temporary kustomization outside the user's tree that asks
+/// for each object's origin. Returns the output, and the folder to which its origins are relative.
+///
+/// `charts` has the objects of each kustomization's `helmCharts`, by its absolute folder.
 pub(in crate::manifest) async fn render(
     build: &Build,
     charts: &BTreeMap<PathBuf, ManifestSet>,
 ) -> Result<(Output, PathBuf), ManifestError> {
     let root = build.trust.root();
-    let (folder, all) = (build.folder.as_path(), build.kustomizations()?);
-    let program =
-        Program::find().ok_or_else(|| ManifestError::NoKustomize { path: folder.to_owned() })?;
-    let unreadable = |cause| ManifestError::Unreadable { path: folder.to_owned(), cause };
-    let target = folder.under(root).canonicalize().map_err(unreadable)?;
-    let wrapper = Wrapper::around(&target)
-        .map_err(|cause| ManifestError::Unreadable { path: std::env::temp_dir(), cause })?;
-    let needs_copy = !charts.is_empty()
-        || build.lacks_secrets
-        || build.edited.is_some()
-        || build.is_unrestricted && all.iter().any(copy::reads_outside);
-    let copy = needs_copy
-        .then(|| copy::write(&wrapper.folder.join("copy"), &target, build, charts))
-        .transpose();
-    let copy =
-        copy.map_err(|cause| ManifestError::Unreadable { path: std::env::temp_dir(), cause })?;
-    match (program.build(copy.as_ref().unwrap_or(&wrapper.folder), &all, &build.trust).await?, copy)
-    {
-        (Ok(output), Some(_)) => Ok((output, target)),
-        (Ok(output), None) => Ok((output, wrapper.folder.clone())),
-        (Err(words), Some(_)) => {
-            let patches: Vec<_> = build
-                .edited
-                .iter()
-                .flat_map(Kustomization::patches)
-                .map(|patch| patch.object.json)
-                .collect();
-            let words = words.replace(&*wrapper.folder.join("copy").to_string_lossy(), "");
-            Err(refusal(folder, &Quoted::by_documents(patches.iter()).redacted(&words), root))
-        }
-        // Once more without the wrapper: the words are then those that the user would get.
-        (Err(words_of_wrapper), None) => {
-            let mut output = program
-                .run(folder, &build.trust)
-                .await?
-                .map_err(|words| refusal(folder, &words, root))?;
-            let words = Quoted::by_kustomize(folder, root).redacted(&words_of_wrapper);
-            output
-                .warnings
-                .push(format!("kustomize does not tell where objects come from: {words}"));
-            Ok((output, wrapper.folder.clone()))
-        }
-    }
-}
+    let folder = build.folder.as_path();
+    let kustomizations = build.kustomizations()?;
+    let program = KustomizeProgram::find()
+        .ok_or_else(|| ManifestError::NoKustomize { path: folder.to_owned() })?;
+    let target = folder
+        .under(root)
+        .canonicalize()
+        .map_err(|cause| ManifestError::Unreadable { path: folder.to_owned(), cause })?;
+    let wrapper = WrapperKustomization::around(&target).map_err(temp_dir_error)?;
 
-/// A mistake in the manifests, unless they may build where they are deployed.
-fn refusal(folder: &Path, words: &str, root: &Root) -> ManifestError {
-    let path = files::kustomization_in(folder, root).unwrap_or_else(|| folder.to_owned());
-    let has = |signs: &[&str]| signs.iter().any(|sign| words.contains(sign));
-    let missing = words
-        .rsplit_once("evalsymlink failure on '")
-        .and_then(|(_, rest)| rest.split('\'').next())
-        .map(Path::new);
-    let missing = missing.filter(|file| file.is_absolute() && !file.exists());
-    let (quoted, place) =
-        (Quoted::by_kustomize(folder, root), Place::of_file(files::normal(&path)));
-    let remedy = match missing {
-        _ if has(&[
-            "git fetch",
-            "git cmd",
-            "'git' program",
-            "Get \"http",
-            "HTTP Error",
-            program::TIMED_OUT,
-        ]) =>
-        {
-            "check the network and your login"
-        }
-        _ if has(&["external plugin", "plugin root", "security;"]) => {
-            "build it with your own options and test the output"
-        }
-        // A patch that is no YAML is taken for the name of a file.
-        Some(file) if !file.to_string_lossy().contains(['\n', ':']) => {
-            let lacks = quoted.redacted(&format!(
-                "it needs {}: no such file or directory",
-                files::relative(&root.real(folder), file).display()
-            ));
-            return if is_left_out(folder, file, root) {
-                ManifestError::Release {
-                    place,
-                    words: format!("{lacks}; git ignores that file, so create it first"),
-                }
-            } else {
-                ManifestError::Kustomize {
-                    path,
-                    words: format!("{lacks}; create it, or correct the entry that names it"),
-                }
-            };
-        }
-        _ => return ManifestError::Kustomize { path, words: quoted.redacted(words) },
+    let needs_edits = !charts.is_empty() || build.lacks_secrets || build.edited.is_some();
+    let needs_outside_files =
+        || build.is_unrestricted && kustomizations.iter().any(copy::reads_outside);
+    if needs_edits || needs_outside_files() {
+        let copy_root = wrapper.folder.join("copy");
+        let copy = copy::write(&copy_root, &target, build, charts).map_err(temp_dir_error)?;
+        return match program.build(&copy, &kustomizations, &build.trust).await? {
+            Ok(output) => Ok((output, target)),
+            Err(message) => Err(copy_build_error(build, &copy_root, &message)),
+        };
+    }
+
+    let output = match program.build(&wrapper.folder, &kustomizations, &build.trust).await? {
+        Ok(output) => output,
+        Err(message) => build_without_wrapper(&program, build, &message).await?,
     };
-    ManifestError::Release {
-        place,
-        words: format!("kustomize cannot build it here: {}; {remedy}", quoted.redacted(words)),
+    Ok((output, wrapper.folder.clone()))
+}
+
+/// Builds the user's folder itself after the wrapper has failed, so that an error has the message
+/// that the user would get. If this build succeeds, its objects have no origins.
+async fn build_without_wrapper(
+    program: &KustomizeProgram,
+    build: &Build,
+    wrapper_message: &str,
+) -> Result<Output, ManifestError> {
+    let root = build.trust.root();
+    let result = program.run(&build.folder, &build.trust).await?;
+    let mut output = result.map_err(|message| build_error(&build.folder, &message, root))?;
+
+    let reason = Quoted::by_kustomize(&build.folder, root).redacted(wrapper_message);
+    output.warnings.push(format!("kustomize does not tell where objects come from: {reason}"));
+    Ok(output)
+}
+
+fn temp_dir_error(cause: io::Error) -> ManifestError {
+    ManifestError::Unreadable { path: std::env::temp_dir(), cause }
+}
+
+/// Returns the kustomization file in a folder, or the folder itself if it has none.
+fn kustomization_file(folder: &Path, root: &Root) -> PathBuf {
+    files::kustomization_in(folder, root).unwrap_or_else(|| folder.to_owned())
+}
+
+/// Returns the error for a failed build of the copy in `copy_root`. It names the user's own paths,
+/// and hides the secrets in the patches of the edited kustomization.
+fn copy_build_error(build: &Build, copy_root: &Path, message: &str) -> ManifestError {
+    let patches = build.edited.as_ref().map(Kustomization::patches).unwrap_or_default();
+    let quoted = Quoted::by_documents(patches.iter().map(|patch| &patch.object.json));
+    let message = message.replace(&*copy_root.to_string_lossy(), "");
+    build_error(&build.folder, &quoted.redacted(&message), build.trust.root())
+}
+
+/// Turns kustomize's message into an error. That is [`ManifestError::Kustomize`] for a mistake in
+/// the manifests, and [`ManifestError::Release`] if they may build where they are deployed.
+fn build_error(folder: &Path, message: &str, root: &Root) -> ManifestError {
+    let path = kustomization_file(folder, root);
+    let place = Place::of_file(files::normal(&path));
+    let quoted = Quoted::by_kustomize(folder, root);
+
+    if let Some(remedy) = remedy_outside_manifests(message) {
+        let words =
+            format!("kustomize cannot build it here: {}; {remedy}", quoted.redacted(message));
+        return ManifestError::Release { place, words };
+    }
+
+    let Some(file) = missing_file(message) else {
+        return ManifestError::Kustomize { path, words: quoted.redacted(message) };
+    };
+    let relative = files::relative(&root.real(folder), file);
+    let problem =
+        quoted.redacted(&format!("it needs {}: no such file or directory", relative.display()));
+    if is_left_out(folder, file, root) {
+        let words = format!("{problem}; git ignores that file, so create it first");
+        ManifestError::Release { place, words }
+    } else {
+        let words = format!("{problem}; create it, or correct the entry that names it");
+        ManifestError::Kustomize { path, words }
     }
 }
 
-struct Program {
+/// Returns the remedy if kustomize's message blames the network or its own options.
+fn remedy_outside_manifests(message: &str) -> Option<&'static str> {
+    if NETWORK_ERRORS.iter().any(|error| message.contains(error)) {
+        Some("check the network and your login")
+    } else if OPTION_ERRORS.iter().any(|error| message.contains(error)) {
+        Some("build it with your own options and test the output")
+    } else {
+        None
+    }
+}
+
+/// Returns the file that kustomize's message reports as missing, if there is one.
+fn missing_file(message: &str) -> Option<&Path> {
+    let (_, rest) = message.rsplit_once("evalsymlink failure on '")?;
+    let name = rest.split('\'').next()?;
+    // Kustomize takes an inline patch that is not valid YAML for the name of a file.
+    if name.contains(['\n', ':']) {
+        return None;
+    }
+    let file = Path::new(name);
+    (file.is_absolute() && !file.exists()).then_some(file)
+}
+
+/// `kubectl kustomize` or `kustomize build`.
+///
+/// In the results of its methods, the inner error is kustomize's message about a failed build.
+struct KustomizeProgram {
     path: PathBuf,
-    argument: &'static str,
+    subcommand: &'static str,
 }
 
-impl Program {
+impl KustomizeProgram {
     fn find() -> Option<Self> {
-        let kubectl = kubectl().map(|path| Self { path, argument: "kustomize" });
-        kubectl
-            .or_else(|| which::which("kustomize").ok().map(|path| Self { path, argument: "build" }))
+        if let Some(path) = kubectl() {
+            return Some(Self { path, subcommand: "kustomize" });
+        }
+        let path = which::which("kustomize").ok()?;
+        Some(Self { path, subcommand: "build" })
     }
 
-    /// Builds the wrapper of a kustomization, unless the host of its remote base is out of reach.
+    /// Builds a folder, unless the host of a remote base of `kustomizations` is unreachable.
     async fn build(
         &self,
-        wrapper: &Path,
-        all: &[Kustomization],
+        folder: &Path,
+        kustomizations: &[Kustomization],
         trust: &Trust,
     ) -> Result<Result<Output, String>, ManifestError> {
-        let Some((url, place)) = all.iter().find_map(Kustomization::remote_base) else {
-            return self.run(wrapper, trust).await;
+        let Some((url, place)) = kustomizations.iter().find_map(Kustomization::remote_base) else {
+            return self.run(folder, trust).await;
         };
-        match hosts::ask(url, async {
-            self.run(wrapper, trust).await.map_err(|error| error.to_string())?
-        })
-        .await
-        {
+
+        let request = async { self.run(folder, trust).await.map_err(|error| error.to_string())? };
+        match hosts::ask(url, request).await {
             Ok(output) => Ok(Ok(output)),
-            Err(Failure::Refused(words)) => Ok(Err(words)),
+            Err(Failure::Refused(message)) => Ok(Err(message)),
             Err(Failure::OutOfReach(reason)) => Err(ManifestError::Release {
                 place,
                 words: format!("kustomize cannot fetch this resource: {reason}"),
@@ -250,31 +283,32 @@ impl Program {
         folder: &Path,
         trust: &Trust,
     ) -> Result<Result<Output, String>, ManifestError> {
-        program::run(&self.path, [self.argument.as_ref(), folder.as_os_str()], trust).await
+        program::run(&self.path, [self.subcommand.as_ref(), folder.as_os_str()], trust).await
     }
 }
 
-/// A kustomization of our own, gone when it is dropped.
-struct Wrapper {
+/// A temporary kustomization that includes the user's and turns on origin annotations. Its folder
+/// is removed when it is dropped.
+struct WrapperKustomization {
     folder: PathBuf,
 }
 
-impl Wrapper {
-    fn around(target: &Path) -> std::io::Result<Self> {
-        let top = std::env::temp_dir().canonicalize()?;
-        // A process id is no name of its own among PID namespaces; the hasher's keys are random.
-        let folder = top.join(format!(
-            "redis-conformance-kustomize-{:016x}",
-            RandomState::new().build_hasher().finish()
-        ));
+impl WrapperKustomization {
+    fn around(target: &Path) -> io::Result<Self> {
+        let temp_dir = std::env::temp_dir().canonicalize()?;
+        // A process id is not unique across PID namespaces. The hasher's keys are random.
+        let random = RandomState::new().build_hasher().finish();
+        let folder = temp_dir.join(format!("redis-conformance-kustomize-{random:016x}"));
         std::fs::DirBuilder::new().mode(0o700).create(&folder)?;
         let wrapper = Self { folder };
+
+        // Only the outermost kustomization's buildMetadata counts, so the user's own is passed on.
         let mut metadata = vec![json!("originAnnotations")];
-        // Only the outermost kustomization's buildMetadata counts, so the user's own is handed on.
         if let Ok(Some(kustomization)) = Kustomization::read(target, Root::CURRENT) {
-            let given = list(&kustomization.object.json, "/buildMetadata").iter();
-            metadata.extend(given.filter(|word| **word == "managedByLabel").cloned());
+            let options = list(&kustomization.object.json, "/buildMetadata").iter();
+            metadata.extend(options.filter(|option| **option == "managedByLabel").cloned());
         }
+
         let resource = files::relative(&wrapper.folder, target);
         let content = json!({"buildMetadata": metadata, "resources": [resource.to_string_lossy()]});
         std::fs::write(wrapper.folder.join("kustomization.yaml"), content.to_string())?;
@@ -282,26 +316,27 @@ impl Wrapper {
     }
 }
 
-impl Drop for Wrapper {
+impl Drop for WrapperKustomization {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.folder) {
-            tracing::warn!(folder = %self.folder.display(), %error, "a temporary folder stays behind");
+            let folder = self.folder.display();
+            tracing::warn!(%folder, %error, "a temporary folder stays behind");
         }
     }
 }
 
-/// The `kubectl` on the PATH, if there is one; not this program, which stands in for it within
-/// runbooks.
+/// Returns the `kubectl` on the PATH, if there is one. This program itself is skipped: it stands in
+/// for `kubectl` within runbooks.
 #[must_use]
 pub fn kubectl() -> Option<PathBuf> {
-    let real = |path: &PathBuf| path.canonicalize().ok();
-    let ourselves = std::env::current_exe().ok().as_ref().and_then(real);
-    which::which_all("kubectl").into_iter().flatten().find(|path| real(path) != ourselves)
+    let this_program = std::env::current_exe().and_then(|path| path.canonicalize()).ok();
+    let mut candidates = which::which_all("kubectl").ok()?;
+    candidates.find(|path| path.canonicalize().ok() != this_program)
 }
 
-/// The program that renders kustomizations here; `None` where neither `kubectl` nor `kustomize` is
-/// on the PATH.
+/// Returns the program that renders kustomizations on this machine. `None` if neither `kubectl` nor
+/// `kustomize` is on the PATH.
 #[must_use]
 pub fn renderer() -> Option<PathBuf> {
-    Program::find().map(|program| program.path)
+    KustomizeProgram::find().map(|program| program.path)
 }

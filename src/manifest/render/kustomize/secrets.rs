@@ -1,5 +1,5 @@
-//! Builds a kustomization without the files of secrets that git ignores. What they would define is
-//! then in no file, and gets the usual stand-in.
+//! Lets a kustomization build without the secret files that git ignores and a checkout lacks. The
+//! objects that they would define are then in no file, and get the usual stand-ins.
 
 use crate::manifest::{
     Object, Place,
@@ -11,67 +11,109 @@ use crate::manifest::{
 };
 use std::path::PathBuf;
 
-/// The annotation of a generated object that lacks some of its entries.
+/// The annotation of a generated object that lacks some of its entries, as a part of a pointer.
 const INCOMPLETE: &str = "annotations/redis-conformance.io~1incomplete";
 
-/// An entry that names such a file.
+/// An entry of a kustomization that names a missing secret file.
 pub(in crate::manifest) struct Lacking {
-    /// As the entry has it.
+    /// The path as it is written in the entry.
     pub(in crate::manifest) name: String,
     pub(in crate::manifest) file: PathBuf,
     pub(in crate::manifest) place: Place,
+    /// The pointer to the entry.
     at: String,
-    /// The pointer to its generator.
+    /// The pointer to the generator that has the entry. `None` for a resource or a patch.
     generator: Option<String>,
 }
 
-pub(in crate::manifest) fn lacking(
-    Kustomization { folder, object, root }: &Kustomization,
-) -> Vec<Lacking> {
-    let mut entries = Vec::new();
-    for (field, key) in [("/resources", ""), ("/patchesStrategicMerge", ""), ("/patches", "/path")]
-    {
-        entries.extend(
-            object
-                .items_at(field)
-                .map(|(at, entry)| (at, text(entry, key), None))
-                .filter(|(_, name, _)| names_secrets(name)),
-        );
+/// An entry of a kustomization that may name a secret file. Its fields are those of [`Lacking`].
+struct SecretEntry<'k> {
+    name: &'k str,
+    at: String,
+    generator: Option<String>,
+}
+
+/// Returns the entries of a kustomization whose secret files are missing and ignored by git.
+pub(in crate::manifest) fn lacking(kustomization: &Kustomization) -> Vec<Lacking> {
+    let Kustomization { folder, object, root } = kustomization;
+    let mut entries = secret_resources_and_patches(object);
+    entries.extend(secret_generator_inputs(object));
+
+    let mut missing = Vec::new();
+    for SecretEntry { name, at, generator } in entries {
+        if !is_local_path(name) {
+            continue;
+        }
+        let file = files::normal(&folder.join(name));
+        if is_left_out(folder, &file, root) {
+            let place = object.place_of(&at);
+            missing.push(Lacking { name: name.to_owned(), file, place, at, generator });
+        }
     }
+    missing
+}
+
+/// Returns the resources and patches whose names suggest secrets.
+fn secret_resources_and_patches(kustomization: &Object) -> Vec<SecretEntry<'_>> {
+    let fields = [("/resources", ""), ("/patchesStrategicMerge", ""), ("/patches", "/path")];
+
+    let mut entries = Vec::new();
+    for (field, path_in_entry) in fields {
+        for (at, entry) in kustomization.items_at(field) {
+            let name = text(entry, path_in_entry);
+            if names_secrets(name) {
+                entries.push(SecretEntry { name, at, generator: None });
+            }
+        }
+    }
+    entries
+}
+
+/// Returns all files of Secret generators, and the files of ConfigMap generators whose names
+/// suggest secrets.
+fn secret_generator_inputs(kustomization: &Object) -> Vec<SecretEntry<'_>> {
+    let mut entries = Vec::new();
     for field in ["/secretGenerator", "/configMapGenerator"] {
-        for (generator, _) in object.items_at(field) {
-            for list in ["envs", "files", "env"].map(|list| format!("{generator}/{list}")) {
-                for (at, entry) in
-                    object.items_at(&list).chain(object.at(&list).map(|one| (list.clone(), one)))
-                {
-                    let name = text(entry, "").rsplit('=').next().unwrap_or_default();
-                    entries.extend(
-                        (field == "/secretGenerator" || names_secrets(name))
-                            .then(|| (at, name, Some(generator.clone()))),
-                    );
+        for (generator, _) in kustomization.items_at(field) {
+            for (at, name) in generator_inputs(kustomization, &generator) {
+                if field == "/secretGenerator" || names_secrets(name) {
+                    entries.push(SecretEntry { name, at, generator: Some(generator.clone()) });
                 }
             }
         }
     }
-    // The others are remote, or patches themselves.
-    entries.retain(|(_, name, _)| {
-        !name.is_empty() && !name.contains([':', '\n']) && !name.starts_with("github.com")
-    });
-    let lacking = |(at, name, generator): (String, &str, Option<String>)| {
-        let file = files::normal(&folder.join(name));
-        is_left_out(folder, &file, root).then(|| Lacking {
-            name: name.to_owned(),
-            file,
-            place: object.place_of(&at),
-            at,
-            generator,
-        })
-    };
-    entries.into_iter().filter_map(lacking).collect()
+    entries
 }
 
-/// Takes these entries out. Their generators stay, because patches may name them.
+/// Returns the pointer to each entry of a generator that names a file, with the path in it.
+fn generator_inputs<'k>(kustomization: &'k Object, generator: &str) -> Vec<(String, &'k str)> {
+    let mut inputs = Vec::new();
+    for field in ["envs", "files", "env"] {
+        let field_at = format!("{generator}/{field}");
+        let mut entries: Vec<_> = kustomization.items_at(&field_at).collect();
+        // The field may hold one path instead of a list.
+        if let Some(value) = kustomization.at(&field_at) {
+            entries.push((field_at, value));
+        }
+
+        for (at, entry) in entries {
+            // The entry is `PATH` or `KEY=PATH`.
+            let path = text(entry, "").rsplit('=').next().unwrap_or_default();
+            inputs.push((at, path));
+        }
+    }
+    inputs
+}
+
+/// Whether an entry is a path, and neither a remote resource nor an inline patch.
+fn is_local_path(entry: &str) -> bool {
+    !entry.is_empty() && !entry.contains([':', '\n']) && !entry.starts_with("github.com")
+}
+
+/// Removes the entries that name missing secret files. Their generators stay, because patches may
+/// name the generated objects.
 pub(super) fn take_out(kustomization: &mut Kustomization) {
+    // In reverse, so that a removal does not shift the entries that are still to be removed.
     for Lacking { at, generator, .. } in lacking(kustomization).into_iter().rev() {
         let json = &mut kustomization.object.json;
         pointer::remove(json, &at);
@@ -82,8 +124,8 @@ pub(super) fn take_out(kustomization: &mut Kustomization) {
     }
 }
 
-/// Whether a generator made it without all of its files. A key that it lacks would look like a
-/// mistake.
+/// Whether a generator made the object without some of its files. A key that the object lacks for
+/// that reason would look like a mistake in the manifests.
 pub(super) fn is_incomplete(object: &Object) -> bool {
     pointer::get(&object.json["metadata"], &format!("/{INCOMPLETE}")).is_some()
 }

@@ -1,4 +1,6 @@
 //! Makes the ConfigMaps that a kustomization generates from files, if their names get no hash.
+//!
+//! A result of `None` always means that kustomize is needed.
 
 use super::{has_only, metadata};
 use crate::{
@@ -9,71 +11,88 @@ use crate::{
         render::kustomization::Kustomization,
     },
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{fs, path::Path};
 
-/// `None` if kustomize is needed.
+/// Returns a ConfigMap for each entry of `configMapGenerator`.
 pub(super) fn config_maps(kustomization: &Kustomization) -> Option<Vec<Object>> {
-    let written = &kustomization.object;
-    let entries = written.items_at("/configMapGenerator");
-    entries
-        .map(|(at, entry)| {
-            let name = entry["name"].as_str().filter(|name| {
-                !name.is_empty() && has_only(entry, &["name", "files", "options"])
-            })?;
-            let mut object = Object::made(
-                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}),
-                written.place_of(&at),
-            );
-            object
-                .places
-                .insert("/metadata/name".to_owned(), written.place_of(&format!("{at}/name")));
-            apply_options(written, &at, &mut object)?;
-            for file in entry["files"].as_array().filter(|files| !files.is_empty())? {
-                add_file(&kustomization.folder, file.as_str()?, &mut object, &kustomization.root)?;
-            }
-            Some(object)
-        })
-        .collect()
+    let generators = kustomization.object.items_at("/configMapGenerator");
+    generators.map(|(at, generator)| generate(kustomization, &at, generator)).collect()
 }
 
-/// The options of an entry override those of all generators, but cannot turn the hash on again.
-fn apply_options(written: &Object, entry: &str, object: &mut Object) -> Option<()> {
-    let mut keeps_name = false;
-    for at in ["/generatorOptions".to_owned(), format!("{entry}/options")] {
-        let Some(options) = written.at(&at) else { continue };
+/// Makes the ConfigMap of one generator, to which `at` points.
+fn generate(kustomization: &Kustomization, at: &str, generator: &Value) -> Option<Object> {
+    let name = generator["name"].as_str()?;
+    if name.is_empty() || !has_only(generator, &["name", "files", "options"]) {
+        return None;
+    }
+
+    let document = &kustomization.object;
+    let json = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}});
+    let mut config_map = Object::made(json, document.place_of(at));
+    let name_place = document.place_of(&format!("{at}/name"));
+    config_map.places.insert("/metadata/name".to_owned(), name_place);
+    apply_options(document, at, &mut config_map)?;
+
+    let entries = generator["files"].as_array()?;
+    if entries.is_empty() {
+        return None;
+    }
+    for entry in entries {
+        add_file(&kustomization.folder, entry.as_str()?, &mut config_map, &kustomization.root)?;
+    }
+    Some(config_map)
+}
+
+/// Applies `generatorOptions`, and then the generator's own options. These override the former, but
+/// cannot turn the hash suffix on again.
+fn apply_options(document: &Object, generator_at: &str, config_map: &mut Object) -> Option<()> {
+    let mut is_hash_disabled = false;
+    for at in ["/generatorOptions".to_owned(), format!("{generator_at}/options")] {
+        let Some(options) = document.at(&at) else { continue };
         for (field, value) in options.as_object()? {
             match field.as_str() {
-                "disableNameSuffixHash" => keeps_name |= value.as_bool()?,
+                "disableNameSuffixHash" => is_hash_disabled |= value.as_bool()?,
                 "labels" | "annotations" => {
-                    metadata::add(written, &format!("{at}/{field}"), field, object)?;
+                    metadata::add(document, &format!("{at}/{field}"), field, config_map)?;
                 }
                 _ => return None,
             }
         }
     }
-    keeps_name.then_some(())
+    is_hash_disabled.then_some(())
 }
 
-/// `entry` is `PATH` or `KEY=PATH`.
-fn add_file(folder: &Path, entry: &str, object: &mut Object, root: &Root) -> Option<()> {
-    let (key, way) = entry.split_once('=').unwrap_or((entry.rsplit('/').next()?, entry));
-    let (at, path) = (pointer::join("/data", key), files::normal(&folder.join(way)));
-    let is_key = key.starts_with(char::is_alphabetic)
-        && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
-    if !is_key
-        || way.contains('=')
-        || way.contains("..")
-        || object.at(&at).is_some()
-        || !root.real(&path).starts_with(root.real(folder))
-    {
+/// Adds the content of a file to a ConfigMap. `entry` is `PATH` or `KEY=PATH`.
+fn add_file(folder: &Path, entry: &str, config_map: &mut Object, root: &Root) -> Option<()> {
+    let file_name = entry.rsplit('/').next()?;
+    let (key, relative_path) = entry.split_once('=').unwrap_or((file_name, entry));
+
+    let at = pointer::join("/data", key);
+    let is_duplicate = config_map.at(&at).is_some();
+    if !is_plain_key(key) || is_duplicate {
         return None;
     }
-    // Kustomize takes the bytes as they are, in any encoding.
-    let text = files::read_text(&path, root)
-        .ok()
-        .filter(|text| fs::read(path.under(root)).is_ok_and(|bytes| bytes == text.as_bytes()))?;
-    pointer::set(&mut object.json, &at, text.into());
-    object.places.insert(at, Place::of_file(path));
+
+    let path = files::normal(&folder.join(relative_path));
+    let is_plain_path = !relative_path.contains('=') && !relative_path.contains("..");
+    if !is_plain_path || !root.real(&path).starts_with(root.real(folder)) {
+        return None;
+    }
+
+    // Kustomize takes the bytes as they are, in any encoding, so decoding must not change them.
+    let text = files::read_text(&path, root).ok()?;
+    let bytes = fs::read(path.under(root)).ok()?;
+    if bytes != text.as_bytes() {
+        return None;
+    }
+
+    pointer::set(&mut config_map.json, &at, text.into());
+    config_map.places.insert(at, Place::of_file(path));
     Some(())
+}
+
+fn is_plain_key(key: &str) -> bool {
+    key.starts_with(char::is_alphabetic)
+        && key.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
 }

@@ -3,18 +3,23 @@
 use super::{INTERPRETED, has_only};
 use crate::manifest::{Object, object::pointer};
 
-/// `None` if kustomize is needed.
+/// Applies `labels` and `commonAnnotations` to an object. `None` if kustomize is needed.
 pub(super) fn apply(kustomization: &Object, object: &mut Object) -> Option<()> {
     for (at, entry) in kustomization.items_at("/labels") {
-        has_only(entry, &["pairs"])
-            .then(|| add(kustomization, &format!("{at}/pairs"), "labels", object))??;
+        if !has_only(entry, &["pairs"]) {
+            return None;
+        }
+        add(kustomization, &format!("{at}/pairs"), "labels", object)?;
     }
-    kustomization
-        .at("/commonAnnotations")
-        .map_or(Some(()), |_| add(kustomization, "/commonAnnotations", "annotations", object))
+
+    if kustomization.at("/commonAnnotations").is_some() {
+        add(kustomization, "/commonAnnotations", "annotations", object)?;
+    }
+    Some(())
 }
 
-/// Copies the map at `from` into a field of `metadata`.
+/// Copies the kustomization's map at the pointer `from` into a field of the object's `metadata`.
+/// `None` if kustomize is needed.
 pub(super) fn add(
     kustomization: &Object,
     from: &str,
@@ -23,10 +28,16 @@ pub(super) fn add(
 ) -> Option<()> {
     for (key, value) in kustomization.at(from)?.as_object()? {
         let at = pointer::join(&format!("/metadata/{field}"), key);
-        if pointer::set(&mut object.json, &at, value.as_str()?.into()) {
+        let has_changed = pointer::set(&mut object.json, &at, value.as_str()?.into());
+        if has_changed {
             object.places.insert(at.clone(), kustomization.place_of(&pointer::join(from, key)));
         }
-        object.at(&at).filter(|_| !INTERPRETED.iter().any(|word| key.contains(word)))?;
+
+        let is_set = object.at(&at).is_some();
+        let is_interpreted = INTERPRETED.iter().any(|marker| key.contains(marker));
+        if !is_set || is_interpreted {
+            return None;
+        }
     }
     Some(())
 }

@@ -1,7 +1,8 @@
 //! Reads a kustomization that only lists releases and other objects without pods.
 //!
 //! A GitOps repository has hundreds of them, and starting kustomize for each takes most of a run.
-//! In any doubt kustomize builds it, and reports the mistakes.
+//! In any doubt the functions here return `None`. Kustomize then builds the kustomization, and
+//! reports its mistakes.
 
 mod generators;
 mod metadata;
@@ -35,144 +36,232 @@ const NAMESPACED: [&str; 10] = [
     "PodDisruptionBudget",
     "ResourceClaimTemplate",
 ];
-/// Groups of custom resources that are named like built-in ones.
-const ADD_ONS: [&str; 3] =
+
+/// API groups of custom resources that are named like built-in groups.
+const ADD_ON_GROUPS: [&str; 3] =
     ["gateway.networking.k8s.io", "externaldns.k8s.io", "snapshot.storage.k8s.io"];
-/// What `namespace:` leaves as it is.
+
+/// The API versions and kinds that `namespace:` does not change.
 const CLUSTER_SCOPED: [(&str, &str); 2] =
     [("v1", "PersistentVolume"), ("storage.k8s.io/v1", "StorageClass")];
-/// Kustomize acts on these annotations, and resolves merge keys in another order than kubectl.
+
+/// Texts that need kustomize: it acts on annotations with these prefixes, and resolves merge keys
+/// in another order than kubectl.
 const INTERPRETED: [&str; 3] = ["config.kubernetes.io/", "kustomize.config.k8s.io/", "<<:"];
 
-/// The objects that kustomize would build; `None` if it is needed for that.
+/// The `kind` that a kustomization file must have, which depends on the field that includes it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KustomizationKind {
+    Kustomization,
+    Component,
+}
+
+impl KustomizationKind {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Kustomization => "Kustomization",
+            Self::Component => "Component",
+        }
+    }
+
+    fn api_version(self) -> String {
+        let version = match self {
+            Self::Kustomization => "v1beta1",
+            Self::Component => "v1alpha1",
+        };
+        format!("kustomize.config.k8s.io/{version}")
+    }
+}
+
+/// Returns the objects that kustomize would build. `None` if kustomize is needed, or if none of the
+/// objects may declare a release.
 pub(in crate::manifest) fn read(build: &Build) -> Option<ManifestSet> {
-    let mut objects = of_folder(
+    let mut objects = read_folder(
         &build.folder,
         build.edited.as_ref(),
-        false,
+        KustomizationKind::Kustomization,
         &Guard::default(),
         build.trust.root(),
     )?;
-    objects.iter().find(|object| may_declare(object.api_version()))?;
-    objects.iter_mut().for_each(|object| object.json.sort_all_objects());
+    if !objects.iter().any(|object| may_declare(object.api_version())) {
+        return None;
+    }
+
+    for object in &mut objects {
+        object.json.sort_all_objects();
+    }
     objects.sort_by_cached_key(|object| {
         (object.kind() != "Namespace", object.group().to_owned(), object.key())
     });
     Some(ManifestSet { objects, remarks: Vec::new() })
 }
 
-fn of_folder(
+/// Returns the objects of the kustomization in a folder. `edited` replaces that kustomization.
+fn read_folder(
     folder: &Path,
     edited: Option<&Kustomization>,
-    is_component: bool,
-    above: &Guard,
+    kind: KustomizationKind,
+    parent_guard: &Guard,
     root: &Root,
 ) -> Option<Vec<Object>> {
-    let whole = root.real(folder);
-    let (guard, own) =
-        (above.follow(&whole).ok()?, Kustomization::read_unless(folder, edited, root).ok()??);
-    let kustomization = &own.object;
-    if !only_lists(kustomization, is_component) {
+    let real_folder = root.real(folder);
+    let guard = parent_guard.follow(&real_folder).ok()?;
+    let kustomization = Kustomization::read_unless(folder, edited, root).ok().flatten()?;
+    let document = &kustomization.object;
+    if !has_only_supported_fields(document, kind) {
         return None;
     }
+
     let mut objects = Vec::new();
     for field in RESOURCES {
-        for way in list(&kustomization.json, field) {
-            let way = Path::new(way.as_str()?);
-            let (path, target) =
-                (files::normal(&folder.join(way)), whole.join(way).canonicalize().ok()?);
-            objects.append(&mut match () {
-                () if way.is_absolute()
-                    || root.real(&path) != target
-                    || whole.starts_with(&target) =>
-                {
-                    None
-                }
-                () if target.is_dir() => {
-                    of_folder(&path, None, field == "/components", &guard, root)
-                }
-                () if field == "/resources" && target.starts_with(&whole) => of_file(&path, root),
-                () => None,
-            }?);
+        for entry in list(&document.json, field) {
+            let entry = Path::new(entry.as_str()?);
+            objects.extend(read_entry(field, entry, folder, &real_folder, &guard, root)?);
         }
     }
-    objects.append(&mut generators::config_maps(&own)?);
-    patches::apply(&own, &mut objects)?;
-    objects.iter_mut().try_for_each(|object| metadata::apply(kustomization, object))?;
-    if let Some(namespace) = kustomization.str_at("/namespace").filter(|_| are_distinct(&objects)) {
-        for object in objects
-            .iter_mut()
-            .filter(|object| !CLUSTER_SCOPED.contains(&(object.api_version(), object.kind())))
-        {
-            let field = namespace_field(object)?;
-            if pointer::set(&mut object.json, field, namespace.into()) {
-                object.places.insert(field.to_owned(), kustomization.place_of("/namespace"));
-            }
-        }
+    objects.extend(generators::config_maps(&kustomization)?);
+
+    patches::apply(&kustomization, &mut objects)?;
+    for object in &mut objects {
+        metadata::apply(document, object)?;
     }
-    (!objects.is_empty() && are_distinct(&objects)).then_some(objects)
+
+    // A namespace may make two objects the same, so they are compared before and after it is set.
+    if objects.is_empty() || !are_distinct(&objects) {
+        return None;
+    }
+    let Some(namespace) = document.str_at("/namespace") else { return Some(objects) };
+    for object in &mut objects {
+        set_namespace(object, namespace, document)?;
+    }
+    are_distinct(&objects).then_some(objects)
 }
 
-fn only_lists(kustomization: &Object, is_component: bool) -> bool {
-    let (kind, version) =
-        if is_component { ("Component", "v1alpha1") } else { ("Kustomization", "v1beta1") };
-    let is_known = |(field, value): (&String, &Value)| match field.as_str() {
-        "apiVersion" => *value == format!("kustomize.config.k8s.io/{version}"),
-        "kind" => value == kind,
+/// Returns the objects of one entry of `resources`, `bases` or `components`. `real_folder` is the
+/// kustomization's `folder` with its links resolved.
+fn read_entry(
+    field: &str,
+    entry: &Path,
+    folder: &Path,
+    real_folder: &Path,
+    guard: &Guard,
+    root: &Root,
+) -> Option<Vec<Object>> {
+    let path = files::normal(&folder.join(entry));
+    let real_path = real_folder.join(entry).canonicalize().ok()?;
+    let is_ancestor = real_folder.starts_with(&real_path);
+    if entry.is_absolute() || root.real(&path) != real_path || is_ancestor {
+        return None;
+    }
+
+    if real_path.is_dir() {
+        let kind = if field == "/components" {
+            KustomizationKind::Component
+        } else {
+            KustomizationKind::Kustomization
+        };
+        read_folder(&path, None, kind, guard, root)
+    } else if field == "/resources" && real_path.starts_with(real_folder) {
+        read_file(&path, root)
+    } else {
+        None
+    }
+}
+
+fn has_only_supported_fields(kustomization: &Object, kind: KustomizationKind) -> bool {
+    if kind == KustomizationKind::Component && kustomization.kind() != kind.name() {
+        return false;
+    }
+    let Some(fields) = kustomization.json.as_object() else { return false };
+    fields.iter().all(|(field, value)| is_supported_field(field, value, kustomization, kind))
+}
+
+fn is_supported_field(
+    field: &str,
+    value: &Value,
+    kustomization: &Object,
+    kind: KustomizationKind,
+) -> bool {
+    match field {
+        "apiVersion" => *value == kind.api_version(),
+        "kind" => value == kind.name(),
         "resources" | "components" | "configMapGenerator" => value.is_array(),
         "generatorOptions" => !list(&kustomization.json, "/configMapGenerator").is_empty(),
-        // Those of a component also change the objects of its parent.
-        "patches" | "labels" => !is_component && value.is_array(),
-        "commonAnnotations" => !is_component,
-        "namespace" => !is_component && value.as_str().is_some_and(|name| !name.is_empty()),
+        // In a component, the fields below would also change the objects of its parent.
+        _ if kind == KustomizationKind::Component => false,
+        "patches" | "labels" => value.is_array(),
+        "commonAnnotations" => true,
+        "namespace" => value.as_str().is_some_and(|name| !name.is_empty()),
         _ => false,
-    };
-    (!is_component || kustomization.kind() == kind)
-        && kustomization.json.as_object().is_some_and(|fields| fields.iter().all(is_known))
-}
-
-fn has_only(value: &Value, known: &[&str]) -> bool {
-    value
-        .as_object()
-        .is_some_and(|fields| fields.keys().all(|field| known.contains(&field.as_str())))
-}
-
-fn of_file(file: &Path, root: &Root) -> Option<Vec<Object>> {
-    let text = files::read_text(file, root)
-        .ok()
-        .filter(|text| !INTERPRETED.iter().any(|word| text.contains(word)))?;
-    let mut set = ManifestSet::default();
-    set.read_in(&text, file).ok()?;
-    let are_texts = |map: &Value| {
-        map.as_object().is_some_and(|map| !map.is_empty() && map.values().all(Value::is_string))
-    };
-    let is_copied = |object: &Object| {
-        Workload::of(object).is_none()
-            && !object.name().is_empty()
-            && object.at("/metadata/annotations").is_none_or(are_texts)
-    };
-    // A remark is about YAML that kustomize reads in another way: `yes`, or a key that is given
-    // twice.
-    (set.remarks.is_empty() && set.objects.iter().all(is_copied)).then_some(set.objects)
-}
-
-/// The field that `namespace:` sets; `None` if it may set none or several.
-fn namespace_field(object: &Object) -> Option<&'static str> {
-    match object.kind() {
-        "Namespace" => (object.api_version() == "v1").then_some("/metadata/name"),
-        kind => (NAMESPACED.contains(&kind)
-            || ADD_ONS.contains(&object.group())
-            || !is_built_in(object.api_version()))
-        .then_some("/metadata/namespace"),
     }
 }
 
+/// Whether a value is a map with no other fields than the `known` ones.
+fn has_only(value: &Value, known: &[&str]) -> bool {
+    let Some(fields) = value.as_object() else { return false };
+    fields.keys().all(|field| known.contains(&field.as_str()))
+}
+
+/// Returns the objects of a resource file, if kustomize would copy all of them unchanged.
+fn read_file(file: &Path, root: &Root) -> Option<Vec<Object>> {
+    let text = files::read_text(file, root).ok()?;
+    if INTERPRETED.iter().any(|marker| text.contains(marker)) {
+        return None;
+    }
+
+    let mut set = ManifestSet::default();
+    set.read_in(&text, file).ok()?;
+    // A remark is about YAML that kustomize reads in another way, such as `yes` or a duplicate key.
+    (set.remarks.is_empty() && set.objects.iter().all(is_plain_object)).then_some(set.objects)
+}
+
+/// Whether an object has a name, no pods, and no annotations but strings.
+fn is_plain_object(object: &Object) -> bool {
+    Workload::of(object).is_none()
+        && !object.name().is_empty()
+        && object.at("/metadata/annotations").is_none_or(is_non_empty_string_map)
+}
+
+fn is_non_empty_string_map(value: &Value) -> bool {
+    let Some(map) = value.as_object() else { return false };
+    !map.is_empty() && map.values().all(Value::is_string)
+}
+
+/// Applies the `namespace:` of a kustomization to an object.
+fn set_namespace(object: &mut Object, namespace: &str, kustomization: &Object) -> Option<()> {
+    if CLUSTER_SCOPED.contains(&(object.api_version(), object.kind())) {
+        return Some(());
+    }
+    let field = namespace_field(object)?;
+    let has_changed = pointer::set(&mut object.json, field, namespace.into());
+    if has_changed {
+        object.places.insert(field.to_owned(), kustomization.place_of("/namespace"));
+    }
+    Some(())
+}
+
+/// Returns the field that `namespace:` sets. `None` if it may set none or several.
+fn namespace_field(object: &Object) -> Option<&'static str> {
+    if object.kind() == "Namespace" {
+        return (object.api_version() == "v1").then_some("/metadata/name");
+    }
+    let is_custom = ADD_ON_GROUPS.contains(&object.group()) || !is_built_in(object.api_version());
+    (is_custom || NAMESPACED.contains(&object.kind())).then_some("/metadata/namespace")
+}
+
+/// Whether no two objects have the same group, kind, name and namespace.
 fn are_distinct(objects: &[Object]) -> bool {
     let mut seen = HashSet::new();
-    objects.iter().all(|object| {
-        let namespace = Some(object.namespace()).filter(|name| !["", "default"].contains(name));
-        seen.insert((object.group(), object.kind(), object.name(), namespace))
-    })
+    for object in objects {
+        let namespace = match object.namespace() {
+            "" => "default",
+            namespace => namespace,
+        };
+        if !seen.insert((object.group(), object.kind(), object.name(), namespace)) {
+            return false;
+        }
+    }
+    true
 }
 
 #[cfg(test)]

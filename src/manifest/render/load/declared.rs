@@ -1,6 +1,9 @@
-//! Follows the declarations of a set: into folders, into charts, and on to what those declare.
+//! Follows the releases that a set declares, into their folders and charts.
+//!
+//! A Flux Kustomization or an Argo CD Application may name a folder whose objects declare further
+//! releases, and a chart may render such declarations too. A nested loader reads each level.
 
-use super::Loader;
+use super::{Loader, PlanObjects};
 use crate::{
     base::root::Under as _,
     manifest::{
@@ -22,10 +25,17 @@ use std::{
     sync::Arc,
 };
 
-/// Declared folders that are read at the same time.
-const AT_ONCE: usize = 4;
+/// The number of declared folders that are read at the same time.
+const CONCURRENT_FOLDERS: usize = 4;
 
-type Loaded = Result<(ManifestSet, Releases), ManifestError>;
+/// The result of a nested loader.
+type NestedResult = Result<(ManifestSet, Releases), ManifestError>;
+
+/// A declaration together with the folder that it applies.
+struct FolderDeclaration<'d> {
+    declared: &'d Declared,
+    folder: &'d Folder,
+}
 
 impl Loader {
     fn nested(&self, guard: Guard) -> Self {
@@ -37,336 +47,466 @@ impl Loader {
         }
     }
 
-    fn read_folder(mut self, folder: &Folder) -> BoxFuture<'_, Loaded> {
+    /// Reads a declared folder and all that it declares. The future is boxed because it recurses.
+    fn read_folder(mut self, folder: &Folder) -> BoxFuture<'_, NestedResult> {
         Box::pin(async move {
             let mut plan = folder.plan()?;
-            if folder.overlay.is_empty()
-                && files::kustomization_in(&folder.path, self.options.root()).is_none()
-            {
-                let part = |path: &Path| Folder { path: files::normal(path), ..folder.clone() };
-                let skipped =
-                    plan.kustomizations.extract_if(.., |path| !part(path).may_lead_to_redis());
-                self.releases.skipped.extend(skipped.map(|path| part(&path)));
+            let is_plain_folder = folder.overlay.is_empty()
+                && files::kustomization_in(&folder.path, self.options.root()).is_none();
+            if is_plain_folder {
+                plan.kustomizations = self.skip_those_without_redis(folder, plan.kustomizations);
             }
+
             let set = self.read(&Path::new(".").join(&folder.path), plan, Some(folder)).await?;
             Ok((set, self.releases))
         })
     }
 
-    /// The declarations of a set. A folder with a source of variables is built first, because an
-    /// overlay may change that source.
+    /// Returns the kustomizations below a folder that may lead to a Redis, and records the others
+    /// as skipped.
+    fn skip_those_without_redis(
+        &mut self,
+        folder: &Folder,
+        kustomizations: Vec<PathBuf>,
+    ) -> Vec<PathBuf> {
+        let mut kept = Vec::new();
+        for path in kustomizations {
+            let subfolder = Folder { path: files::normal(&path), ..folder.clone() };
+            if subfolder.may_lead_to_redis() {
+                kept.push(path);
+            } else {
+                self.releases.skipped.push(subfolder);
+            }
+        }
+        kept
+    }
+
+    /// Returns the releases that `objects` and `helmfiles` declare.
+    ///
+    /// A folder that holds a source of Flux variables is built first, because an overlay may change
+    /// that source.
     pub(super) async fn declarations(
         &mut self,
         objects: &[Object],
         helmfiles: &[PathBuf],
     ) -> Vec<Declared> {
-        let all = declared_below(&self.above, objects, helmfiles, &self.options);
-        let folders: Vec<&Folder> = all
+        let declarations = declared_below(&self.above, objects, helmfiles, &self.options);
+        let flux_folders: Vec<&Folder> = declarations
             .iter()
             .filter_map(Declared::folder)
             .filter(|folder| folder.tool == Tool::Flux)
             .collect();
-        let [first, _, ..] = folders[..] else { return all };
-        let (files, mut supplied) =
-            (files_with_variables(&first.overlay.0.place.file, &self.options.trust), Vec::new());
-        let mut read = BTreeSet::new();
-        for folder in folders {
-            let own = if files.is_empty() { BTreeSet::new() } else { folder.files() };
-            if !own.is_disjoint(&files) {
-                read.extend(own);
-                // If it does not build, Flux applies none of it, and the source counts as it is
-                // written.
-                supplied.extend(
-                    self.nested(self.guard.clone()).objects_of(folder).await.into_iter().flatten(),
-                );
-            }
+        if flux_folders.len() < 2 {
+            return declarations;
         }
-        supplied.retain(|object| files.contains(&*object.place.file));
-        if supplied.is_empty() {
-            return all;
+        let sources = self.build_variable_sources(&flux_folders).await;
+        if sources.is_empty() {
+            return declarations;
         }
-        self.releases.referred.extend(read);
-        let hashes: Vec<String> = supplied.iter().map(Object::hash).collect();
-        self.above = self.above.iter().cloned().chain(supplied).collect();
-        let mut all = declared_below(&self.above, objects, helmfiles, &self.options);
-        for declared in &mut all {
+
+        // Read the declarations again, now with the sources as they were built.
+        let hashes: Vec<String> = sources.iter().map(Object::hash).collect();
+        self.above = self.above.iter().cloned().chain(sources).collect();
+        let mut declarations = declared_below(&self.above, objects, helmfiles, &self.options);
+        for declared in &mut declarations {
             if let Ok(Installs::Manifests(folder)) = &mut declared.installs {
                 folder.variables.supplied.clone_from(&hashes);
             }
         }
-        all
+        declarations
     }
 
-    /// The objects of a folder itself, without what they declare.
-    async fn objects_of(mut self, folder: &Folder) -> Result<Vec<Object>, ManifestError> {
-        let (mut set, plain) =
-            self.build(&Path::new(".").join(&folder.path), folder.plan()?, Some(folder)).await?;
+    /// Builds the folders that hold a source of Flux variables, and returns the objects from the
+    /// files of those sources. `folders` must not be empty.
+    async fn build_variable_sources(&mut self, folders: &[&Folder]) -> Vec<Object> {
+        let declaring_file = &folders[0].overlay.0.place.file;
+        let source_files = files_with_variables(declaring_file, &self.options.trust);
+        if source_files.is_empty() {
+            return Vec::new();
+        }
+
+        let mut sources = Vec::new();
+        let mut files_read = BTreeSet::new();
+        for &folder in folders {
+            let folder_files = folder.files();
+            if folder_files.is_disjoint(&source_files) {
+                continue;
+            }
+            files_read.extend(folder_files);
+
+            // If the folder does not build, Flux applies none of it, and the source counts as it is
+            // written.
+            let loader = self.nested(self.guard.clone());
+            if let Ok(objects) = loader.own_objects(folder).await {
+                sources.extend(objects);
+            }
+        }
+
+        sources.retain(|object| source_files.contains(&*object.place.file));
+        if !sources.is_empty() {
+            self.releases.referred.extend(files_read);
+        }
+        sources
+    }
+
+    /// Returns the objects of a folder, without following the releases that they declare.
+    async fn own_objects(mut self, folder: &Folder) -> Result<Vec<Object>, ManifestError> {
+        let path = Path::new(".").join(&folder.path);
+        let PlanObjects { kustomized: mut set, plain } =
+            self.build(&path, folder.plan()?, Some(folder)).await?;
         set.append(plain);
         folder.adopt(&mut set.objects);
         self.releases.substitute(folder, &mut set.objects)?;
         Ok(set.objects)
     }
 
-    /// The objects of the declared releases. What they read in the tree leaves `set`.
+    /// Returns the objects of the releases that `set` declares. Objects from the files that these
+    /// releases read are removed from `set`.
     pub(super) async fn install(
         &mut self,
-        declared: &[Declared],
+        declarations: &[Declared],
         set: &mut ManifestSet,
     ) -> Result<ManifestSet, ManifestError> {
-        self.releases
-            .declared
-            .extend(declared.iter().map(|declared| declared.listed(&set.objects)));
-        self.releases.referred.extend(declared.iter().flat_map(Declared::sources));
-        let of_charts =
-            declared.iter().filter(|declared| matches!(declared.installs, Ok(Installs::Chart(_))));
-        let mut used: BTreeSet<PathBuf> = of_charts.flat_map(Declared::paths).collect();
-        self.releases.used.extend(used.iter().cloned());
-        used.retain(|path| path.under(self.options.root()).is_dir());
-        let mut open: Vec<&Declared> = declared
+        for declared in declarations {
+            self.releases.declared.insert(declared.listed(&set.objects));
+            self.releases.referred.extend(declared.sources());
+        }
+
+        let mut used_paths: BTreeSet<PathBuf> = declarations
+            .iter()
+            .filter(|declared| matches!(declared.installs, Ok(Installs::Chart(_))))
+            .flat_map(Declared::paths)
+            .collect();
+        self.releases.used.extend(used_paths.iter().cloned());
+        used_paths.retain(|path| path.under(self.options.root()).is_dir());
+
+        let mut pending: Vec<&Declared> = declarations
             .iter()
             .filter(|declared| declared.is_selected(self.is_selected, &self.options.charts))
             .collect();
-        let mut installed = self.follow_folders(&mut open, &set.objects, &mut used).await?;
-        let known = self.releases.count();
-        self.releases.install_declared(&open, &set.objects, &mut installed, &self.options).await;
-        self.follow_charts(known, &mut installed).await?;
-        let own_files: BTreeSet<&Path> =
-            declared.iter().map(|declared| declared.place.file.as_path()).collect();
-        let is_used = |file: &Path| file.ancestors().any(|above| used.contains(above));
-        let is_read_again = |file: &Path| {
-            is_used(file) && (!own_files.contains(file) || self.releases.followed.contains(file))
-        };
-        set.objects.retain(|object| !is_read_again(&object.place.file));
-        set.remarks.retain(|(place, _)| {
-            !is_read_again(&place.file)
-                && (own_files.contains(place.file.as_path())
-                    || !self.releases.used.contains(&*place.file))
-        });
+        let mut installed =
+            self.follow_folders(&mut pending, &set.objects, &mut used_paths).await?;
+
+        let earlier_releases = self.releases.count();
+        self.releases.install_declared(&pending, &set.objects, &mut installed, &self.options).await;
+        self.follow_charts(earlier_releases, &mut installed).await?;
+
+        self.remove_files_of_releases(set, declarations, &used_paths);
         Ok(installed)
     }
 
-    /// Takes the declarations of folders out of `open`, and those that such a folder holds: they
-    /// count as its tool has changed them.
+    /// Removes the objects and remarks of the files that the releases have read again. A file with
+    /// one of the declarations stays, unless it was read for a declared folder.
+    fn remove_files_of_releases(
+        &self,
+        set: &mut ManifestSet,
+        declarations: &[Declared],
+        used_paths: &BTreeSet<PathBuf>,
+    ) {
+        let declaring_files: BTreeSet<&Path> =
+            declarations.iter().map(|declared| declared.place.file.as_path()).collect();
+        let is_read_again = |file: &Path| {
+            let is_used = file.ancestors().any(|ancestor| used_paths.contains(ancestor));
+            is_used && (!declaring_files.contains(file) || self.releases.followed.contains(file))
+        };
+
+        set.objects.retain(|object| !is_read_again(&object.place.file));
+        set.remarks.retain(|(place, _)| !is_read_again(&place.file));
+
+        // Remarks on the values files of releases go too.
+        set.remarks.retain(|(place, _)| {
+            let file = place.file.as_path();
+            declaring_files.contains(file) || !self.releases.used.contains(file)
+        });
+    }
+
+    /// Reads the folders that `pending` declares, from the outermost inwards, and returns their
+    /// objects. The paths that were read are added to `used_paths`.
+    ///
+    /// Their declarations are removed from `pending`. So are the declarations within such a folder,
+    /// because they count as Flux or Argo CD has changed them.
     async fn follow_folders(
         &mut self,
-        open: &mut Vec<&Declared>,
-        beside: &[Object],
-        used: &mut BTreeSet<PathBuf>,
+        pending: &mut Vec<&Declared>,
+        siblings: &[Object],
+        used_paths: &mut BTreeSet<PathBuf>,
     ) -> Result<ManifestSet, ManifestError> {
-        let mut installed = ManifestSet::default();
-        if open.iter().any(|declared| declared.folder().is_some()) {
-            let sources =
-                beside.iter().filter(|object| ["ConfigMap", "Secret"].contains(&object.kind()));
-            self.above = self
-                .above
-                .iter()
-                .chain(sources)
-                .map(|object| Object::made(object.json.clone(), object.place.clone()))
-                .collect();
+        if pending.iter().any(|declared| declared.folder().is_some()) {
+            self.remember_config_maps_and_secrets(siblings);
         }
-        while let Some(wave) = outermost(open) {
-            let (mut nested, mut reading) = (Vec::new(), Vec::new());
-            for (declared, folder) in wave {
-                let Some(guard) = self.enter(declared, folder)? else { continue };
-                if guard.is_first_visit((&declared.place, folder.identity())) {
-                    nested.push((declared, folder));
-                    reading.push(self.nested(guard).read_folder(folder));
-                } else {
-                    used.insert(folder.path.clone());
+
+        let mut installed = ManifestSet::default();
+        while let Some(outermost) = take_outermost(pending) {
+            let results = self.read_folders(outermost, used_paths).await?;
+            for (FolderDeclaration { declared, folder }, result) in results {
+                if let Ok((set, nested)) = &result {
+                    self.releases.owned.extend(declared.owned(&set.objects, &nested.owned));
                 }
-            }
-            let results: Vec<_> = stream::iter(reading).buffered(AT_ONCE).collect().await;
-            for ((declared, folder), result) in nested.into_iter().zip(results) {
-                self.releases.owned.extend(
-                    result
-                        .iter()
-                        .flat_map(|(set, inner)| declared.owned(&set.objects, &inner.owned)),
-                );
-                if let Err(reason) = self.take(result, &mut installed)? {
-                    self.releases.leave_out_folder(
+                match self.merge_nested(result, &mut installed)? {
+                    Ok(()) => mark_folder_as_read(declared, folder, pending, used_paths),
+                    Err(reason) => self.releases.leave_out_folder(
                         declared,
                         folder,
-                        beside,
+                        siblings,
                         &reason,
                         &mut installed,
-                    );
-                    continue;
-                }
-                used.insert(folder.path.clone());
-                if declared.place.file.starts_with(&folder.path)
-                    || open.iter().any(|other| other.place.file.starts_with(&folder.path))
-                {
-                    let files = folder.files();
-                    open.retain(|other| !files.contains(&*other.place.file));
-                    used.extend(files);
+                    ),
                 }
             }
+
             // The first set may be a whole tree, with the plain files of folders at any depth.
             if !self.is_selected {
-                open.retain(|other| !self.releases.followed.contains(&*other.place.file));
-                used.extend(
-                    self.releases
-                        .followed
-                        .iter()
-                        .filter(|path| path.under(self.options.root()).is_file())
-                        .cloned(),
-                );
+                let followed = &self.releases.followed;
+                let root = self.options.root();
+                pending.retain(|declared| !followed.contains(&*declared.place.file));
+                used_paths
+                    .extend(followed.iter().filter(|path| path.under(root).is_file()).cloned());
             }
         }
         Ok(installed)
     }
 
-    /// The guard for reading a folder; `None` if that would add nothing.
-    fn enter(
+    /// Keeps the ConfigMaps and Secrets among `objects` for the declarations in nested folders.
+    fn remember_config_maps_and_secrets(&mut self, objects: &[Object]) {
+        let sources =
+            objects.iter().filter(|object| ["ConfigMap", "Secret"].contains(&object.kind()));
+        self.above = self.above.iter().chain(sources).map(without_field_places).collect();
+    }
+
+    /// Reads declared folders concurrently. A folder that was read before is only added to
+    /// `used_paths`.
+    async fn read_folders<'d>(
+        &mut self,
+        declarations: Vec<FolderDeclaration<'d>>,
+        used_paths: &mut BTreeSet<PathBuf>,
+    ) -> Result<Vec<(FolderDeclaration<'d>, NestedResult)>, ManifestError> {
+        let mut entered = Vec::new();
+        let mut reads = Vec::new();
+        for FolderDeclaration { declared, folder } in declarations {
+            let Some(guard) = self.enter_folder(declared, folder)? else { continue };
+            if guard.is_first_visit((&declared.place, folder.identity())) {
+                entered.push(FolderDeclaration { declared, folder });
+                reads.push(self.nested(guard).read_folder(folder));
+            } else {
+                used_paths.insert(folder.path.clone());
+            }
+        }
+
+        let results: Vec<_> = stream::iter(reads).buffered(CONCURRENT_FOLDERS).collect().await;
+        Ok(entered.into_iter().zip(results).collect())
+    }
+
+    /// Returns the guard for reading a folder. `None` if reading the folder would add nothing.
+    fn enter_folder(
         &mut self,
         declared: &Declared,
         folder: &Folder,
     ) -> Result<Option<Guard>, ManifestError> {
         if !folder.changes_objects() && declared.place.file.starts_with(&folder.path) {
             return Ok(None);
-        } else if !folder.may_lead_to_redis() {
+        }
+        if !folder.may_lead_to_redis() {
             self.releases.skipped.push(folder.clone());
             return Ok(None);
         }
-        // A release may apply a folder that leads to it. If it changes the objects, they are read
-        // once more.
+
+        // A release may apply a folder that leads to this very release. If the release changes the
+        // objects, they are read once more.
         let followed = match self.guard.follow(self.options.root().real(&folder.path)) {
             Err(Refused::Cycle) if folder.changes_objects() => self.guard.follow(folder.identity()),
             followed => followed,
         };
         match followed {
+            Ok(guard) => Ok(Some(guard)),
             Err(Refused::Cycle) => Ok(None),
-            followed => followed.map(Some).map_err(|refused| refused.at(declared.place.clone())),
+            Err(refused) => Err(refused.at(declared.place.clone())),
         }
     }
 
-    /// Adds what a nested loader has read, or gives the reason against it. Only an exceeded limit
-    /// ends all loading.
-    fn take(
+    /// Adds the result of a nested loader to `installed`.
+    ///
+    /// The inner error is the reason why that result is left out. The outer error ends all loading,
+    /// and is only returned if a size limit was exceeded.
+    fn merge_nested(
         &mut self,
-        loaded: Loaded,
+        result: NestedResult,
         installed: &mut ManifestSet,
     ) -> Result<Result<(), String>, ManifestError> {
-        match loaded {
-            Err(error) if self.guard.check().is_err() => Err(error),
-            Err(error) => Ok(Err(error.to_string())),
-            Ok((set, releases)) => Ok(Releases::without_clash(set, installed).map(|set| {
-                installed.append(set);
-                self.releases.append(releases);
-            })),
-        }
+        let (set, releases) = match result {
+            Ok(loaded) => loaded,
+            Err(error) if self.guard.check().is_err() => return Err(error),
+            Err(error) => return Ok(Err(error.to_string())),
+        };
+        let set = match Releases::without_clash(set, installed) {
+            Ok(set) => set,
+            Err(reason) => return Ok(Err(reason)),
+        };
+
+        installed.append(set);
+        self.releases.append(releases);
+        Ok(Ok(()))
     }
 
-    /// Follows what the charts after the first `known` ones declare, such as the Applications of an
-    /// app of apps.
+    /// Follows the releases that rendered charts declare, such as the Applications of an app of
+    /// apps. The charts of the first `earlier_releases` releases are not searched.
     pub(super) fn follow_charts<'s>(
         &'s mut self,
-        known: usize,
+        earlier_releases: usize,
         installed: &'s mut ManifestSet,
     ) -> BoxFuture<'s, Result<(), ManifestError>> {
         Box::pin(async move {
-            for objects in
-                self.releases.rendered_after(known, |object| may_declare(object.api_version()))
-            {
-                let mut all = declared(&objects, &[], &self.options);
+            let rendered_charts = self
+                .releases
+                .rendered_after(earlier_releases, |object| may_declare(object.api_version()));
+            for objects in rendered_charts {
+                let mut declarations = declared(&objects, &[], &self.options);
                 // A chart may render the Application that installs it.
-                all.retain(|declared| {
+                declarations.retain(|declared| {
                     self.guard.is_first_visit((declared.subject(), declared.fingerprint(&[])))
                 });
-                let Some(first) = all.first() else { continue };
-                let mut loader = self
-                    .nested(self.guard.nest().map_err(|refused| refused.at(first.place.clone()))?);
-                let mut beside = ManifestSet { objects, remarks: Vec::new() };
-                let loaded = loader.install(&all, &mut beside).await;
-                if let Err(reason) =
-                    self.take(loaded.map(|set| (set, loader.releases)), installed)?
-                {
-                    self.releases.leave_out(first, &beside.objects, &reason, installed);
+                let Some(first) = declarations.first() else { continue };
+
+                let guard = self.guard.nest().map_err(|refused| refused.at(first.place.clone()))?;
+                let mut loader = self.nested(guard);
+                let mut siblings = ManifestSet { objects, remarks: Vec::new() };
+                let result = loader.install(&declarations, &mut siblings).await;
+                let result = result.map(|set| (set, loader.releases));
+
+                if let Err(reason) = self.merge_nested(result, installed)? {
+                    self.releases.leave_out(first, &siblings.objects, &reason, installed);
                 }
             }
             Ok(())
         })
     }
 
-    /// Reads the folders that name no Redis but may have a network policy, or an object that a
-    /// Redis of the set refers to.
+    /// Reads the folders that were skipped because they name no Redis, if they may have a network
+    /// policy or an object that a Redis of the set refers to.
     pub(super) async fn follow_skipped(&mut self, set: &mut ManifestSet) {
         if self.releases.skipped.is_empty() || set.workloads().next().is_none() {
             return;
         }
-        let needed = needed_by_redis(set);
-        let may_have_one = |text: &str| {
-            let has_kind = |kind: &str| text.contains(kind) || text.contains("Generator:");
-            text.contains("NetworkPolicy")
-                || needed.iter().flatten().any(|(kind, name)| match kind.as_str() {
-                    "Namespace" => text.contains("kind: Namespace") && text.contains(name),
-                    kind => has_kind(kind) && (text.contains(name) || text.contains("${")),
-                })
+        let Some(needed) = needed_by_redis(set) else {
+            // Without a Redis no folder is read, and the last one leaves the list of skipped ones.
+            self.releases.skipped.pop();
+            return;
         };
+
+        // Reading a folder may add further skipped ones.
         let mut unneeded = Vec::new();
-        while let Some(folder) = self.releases.skipped.pop().filter(|_| needed.is_some()) {
-            if !folder.has_text(may_have_one) {
+        while let Some(folder) = self.releases.skipped.pop() {
+            if !folder.has_text(|text| may_affect_redis(text, &needed)) {
                 unneeded.push(folder);
                 continue;
             }
             match self.nested(self.guard.clone()).read_folder(&folder).await {
-                Ok((more, releases)) => {
-                    set.append(more);
+                Ok((folder_set, releases)) => {
+                    set.append(folder_set);
                     self.releases.append(releases);
                 }
-                Err(error) => set
-                    .remark(error.place(), format!("this names no Redis and is left out: {error}")),
+                Err(error) => {
+                    let remark = format!("this names no Redis and is left out: {error}");
+                    set.remark(error.place(), remark);
+                }
             }
         }
         self.releases.skipped.append(&mut unneeded);
     }
 }
 
-/// Takes out the declarations of folders that lie in no folder of another one; of a cycle, the
-/// first. `None` if there are none.
-fn outermost<'d>(open: &mut Vec<&'d Declared>) -> Option<Vec<(&'d Declared, &'d Folder)>> {
-    let first = open.iter().position(|declared| declared.folder().is_some())?;
-    let folders: BTreeSet<&Path> =
-        open.iter().filter_map(|declared| Some(declared.folder()?.path.as_path())).collect();
-    let is_outermost = |declared: &mut &Declared| {
-        declared.folder().is_some_and(|own| {
-            declared
-                .place
-                .file
-                .ancestors()
-                .all(|above| above == own.path || !folders.contains(above))
-        })
-    };
-    let mut wave: Vec<&Declared> = open.extract_if(.., is_outermost).collect();
-    if wave.is_empty() {
-        wave.push(open.remove(first));
+/// Adds a folder that was read to `used_paths`. If the folder holds declarations, its files are
+/// added too, and the declarations in these files are removed from `pending`.
+fn mark_folder_as_read(
+    declared: &Declared,
+    folder: &Folder,
+    pending: &mut Vec<&Declared>,
+    used_paths: &mut BTreeSet<PathBuf>,
+) {
+    used_paths.insert(folder.path.clone());
+
+    let holds_declarations = declared.place.file.starts_with(&folder.path)
+        || pending.iter().any(|other| other.place.file.starts_with(&folder.path));
+    if holds_declarations {
+        let files = folder.files();
+        pending.retain(|other| !files.contains(&*other.place.file));
+        used_paths.extend(files);
     }
-    wave.into_iter().map(|declared| Some((declared, declared.folder()?))).collect()
 }
 
-/// The kind and name of each ConfigMap, Secret and claim that Redis needs, and of its namespaces
-/// that the set lacks; `None` without a Redis.
-fn needed_by_redis(set: &ManifestSet) -> Option<BTreeSet<(String, String)>> {
-    let objects = set
-        .objects
-        .iter()
-        .map(|object| Object::made(object.json.clone(), object.place.clone()))
-        .collect();
+/// Removes and returns the declarations of folders that do not themselves lie in another declared
+/// folder. If all do, they form a cycle, and the first is taken. `None` if no folder is declared.
+fn take_outermost<'d>(pending: &mut Vec<&'d Declared>) -> Option<Vec<FolderDeclaration<'d>>> {
+    let first = pending.iter().position(|declared| declared.folder().is_some())?;
+    let folders: BTreeSet<&Path> =
+        pending.iter().filter_map(|declared| Some(declared.folder()?.path.as_path())).collect();
+
+    let mut outermost: Vec<&Declared> =
+        pending.extract_if(.., |declared| is_outermost(declared, &folders)).collect();
+    if outermost.is_empty() {
+        outermost.push(pending.remove(first));
+    }
+    outermost
+        .into_iter()
+        .map(|declared| Some(FolderDeclaration { declared, folder: declared.folder()? }))
+        .collect()
+}
+
+/// Whether a declaration applies a folder, and its file lies in none of `folders` but that one.
+fn is_outermost(declared: &Declared, folders: &BTreeSet<&Path>) -> bool {
+    let Some(folder) = declared.folder() else { return false };
+    let mut ancestors = declared.place.file.ancestors();
+    ancestors.all(|ancestor| ancestor == folder.path || !folders.contains(ancestor))
+}
+
+/// Copies an object without the locations of its fields.
+fn without_field_places(object: &Object) -> Object {
+    Object::made(object.json.clone(), object.place.clone())
+}
+
+/// An object that a Redis needs.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct NeededObject {
+    kind: String,
+    name: String,
+}
+
+impl NeededObject {
+    /// Whether the text of a file may define this object.
+    fn may_be_defined_in(&self, text: &str) -> bool {
+        if self.kind == "Namespace" {
+            return text.contains("kind: Namespace") && text.contains(&self.name);
+        }
+        let may_have_kind = text.contains(&self.kind) || text.contains("Generator:");
+        may_have_kind && (text.contains(&self.name) || text.contains("${"))
+    }
+}
+
+/// Whether the text of a file may define a network policy or one of the `needed` objects.
+fn may_affect_redis(text: &str, needed: &BTreeSet<NeededObject>) -> bool {
+    text.contains("NetworkPolicy") || needed.iter().any(|object| object.may_be_defined_in(text))
+}
+
+/// Returns the ConfigMaps, Secrets and claims that the Redis servers of a set need, and those of
+/// their namespaces that the set lacks. `None` if the set has no Redis.
+fn needed_by_redis(set: &ManifestSet) -> Option<BTreeSet<NeededObject>> {
+    let objects = set.objects.iter().map(without_field_places).collect();
     let mut settled = ManifestSet { objects, remarks: Vec::new() };
     settled.settle();
     let index = Index::of(&settled);
     let roles = Roles::of_index(&index);
     roles.servers().next()?;
-    let namespaces = roles.servers().map(|server| server.id.workload.namespace.clone());
-    let namespaces =
-        namespaces.filter(|name| name != "default" && index.named("Namespace", "", name).is_none());
-    let keys = index
-        .relevant(&roles)
-        .map(Object::key)
-        .chain(index.missing(&roles))
-        .map(|key| (key.kind, key.name));
-    let keys = keys.filter(|(kind, _)| {
-        ["ConfigMap", "Secret", "PersistentVolumeClaim"].contains(&kind.as_str())
-    });
-    Some(keys.chain(namespaces.map(|name| ("Namespace".to_owned(), name))).collect())
+
+    let mut needed = BTreeSet::new();
+    for key in index.relevant(&roles).map(Object::key).chain(index.missing(&roles)) {
+        if ["ConfigMap", "Secret", "PersistentVolumeClaim"].contains(&key.kind.as_str()) {
+            needed.insert(NeededObject { kind: key.kind, name: key.name });
+        }
+    }
+    for server in roles.servers() {
+        let namespace = &server.id.workload.namespace;
+        if namespace != "default" && index.named("Namespace", "", namespace).is_none() {
+            needed.insert(NeededObject { kind: "Namespace".to_owned(), name: namespace.clone() });
+        }
+    }
+    Some(needed)
 }

@@ -1,4 +1,7 @@
-//! From a path to a set: a file, a folder of files, or a kustomization.
+//! Loads a set of manifests from a path: a file, a folder of files, a kustomization or a chart.
+//!
+//! The objects that are read may declare Helm releases or further folders, as those of Flux and
+//! Argo CD do. The submodule `declared` follows these declarations.
 
 mod declared;
 
@@ -6,9 +9,11 @@ use super::{
     compose, helm, ignore,
     kustomization::Kustomization,
     kustomize,
-    kustomize::{Build, secrets},
+    kustomize::{Build, secrets, secrets::Lacking},
     listing,
     plan::{Plan, plan},
+    prerendered,
+    program::Output,
     release::{
         Declared, Folder, Release, Tool, chart_of_values, helmfiles_in, is_helmfile,
         of_kustomization,
@@ -33,39 +38,42 @@ use std::{
     sync::Arc,
 };
 
+/// The error for an empty set quotes at most this many of its remarks.
+const MAX_QUOTED_REMARKS: usize = 3;
+
 impl ManifestSet {
-    /// The set with its places in another folder than the one it was loaded from: of a copy, as the
-    /// user knows its files.
+    /// Moves the locations of a set that was loaded from the folder `copy` to the folder
+    /// `original`, so that reports name the user's own files.
     #[doc(hidden)]
     #[must_use]
     pub fn told_below(mut self, copy: &Path, original: &Path) -> Self {
-        for place in self
-            .objects
-            .iter_mut()
-            .flat_map(|object| object.places.values_mut().chain([&mut object.place]))
-        {
-            if let Ok(rest) = place.file.strip_prefix(copy) {
-                place.file = Arc::new(original.join(rest));
+        for object in &mut self.objects {
+            for place in object.places.values_mut().chain([&mut object.place]) {
+                if let Ok(relative) = place.file.strip_prefix(copy) {
+                    place.file = Arc::new(original.join(relative));
+                }
             }
         }
         self
     }
 
-    /// Loads what `kubectl apply` would send for this path: a file, a folder with its sub-folders,
-    /// or a kustomization or a chart, which kustomize and helm themselves render.
+    /// Loads the objects that `kubectl apply` would send for a path. The path is a file, a folder
+    /// with its subfolders, a kustomization or a chart. Kustomize and Helm render the last two.
     ///
-    /// A folder that is no kustomization but holds one is that kustomization together with the
-    /// files outside it. A Docker Compose file, or a folder with one and no object of Kubernetes,
-    /// gives an object for each service, as its containers need it. It needs a Tokio runtime.
+    /// A folder that is not a kustomization but holds one gives that kustomization together with
+    /// the files outside it. A Docker Compose file, or a folder with one and no Kubernetes object,
+    /// gives an object for each service, as its containers need it.
+    ///
+    /// This function needs a Tokio runtime.
     ///
     /// # Errors
-    /// [`ManifestError`], naming what, where and the remedy; [`ManifestError::is_a_finding`]
-    /// distinguishes the set's mistakes from the caller's.
+    /// A [`ManifestError`] that names the problem, its location and the remedy.
+    /// [`ManifestError::is_a_finding`] distinguishes mistakes in the set from those of the caller.
     pub async fn load(path: &Path) -> Result<Self, ManifestError> {
         Self::load_with(path, &LoadOptions::of_library()).await
     }
 
-    /// The same with the options of a run.
+    /// Like [`Self::load`], with the options of a run.
     pub(crate) async fn load_with(
         path: &Path,
         options: &LoadOptions,
@@ -73,7 +81,7 @@ impl ManifestSet {
         Self::load_without_roles(path, options).await.map(|(set, _)| set)
     }
 
-    /// The same, with what became of its Helm releases.
+    /// Like [`Self::load_with`], and also returns the outcome of the set's Helm releases.
     pub(crate) async fn load_with_releases(
         path: &Path,
         options: &LoadOptions,
@@ -84,7 +92,8 @@ impl ManifestSet {
         Ok((set, releases))
     }
 
-    /// The same without [`untested::unknown_servers`], for a caller that reads the roles anyway.
+    /// Like [`Self::load_with_releases`], but leaves [`untested::unknown_servers`] to a caller that
+    /// reads the roles anyway.
     pub(crate) async fn load_without_roles(
         path: &Path,
         options: &LoadOptions,
@@ -97,25 +106,20 @@ impl ManifestSet {
             })
             .await;
         }
+
         let mut loader = Loader::new(options);
         let set = match Release::named(path, &options.charts, options.root()) {
-            Some(release) => {
-                let mut set =
-                    loader.releases.install(&release, options).await.map_err(|words| {
-                        ManifestError::Release { place: release.place(options.root()), words }
-                    })?;
-                loader.follow_charts(0, &mut set).await?;
-                set
-            }
+            Some(release) => loader.read_release(&release).await?,
             None => {
                 let root = options.root().clone();
-                loader.read(path, blocking(path, move || plan(&given, &root)).await?, None).await?
+                let plan = blocking(path, move || plan(&given, &root)).await?;
+                loader.read(path, plan, None).await?
             }
         };
         loader.finish(path, set).await
     }
 
-    /// Loads a part of a path.
+    /// Loads only the part of a path that `plan` lists.
     pub(in crate::manifest) async fn load_plan(
         path: &Path,
         plan: Plan,
@@ -126,37 +130,51 @@ impl ManifestSet {
         loader.finish(path, set).await
     }
 
-    /// Loads Compose files as `-f A -f B` does. `why` says what was skipped, if they have no
-    /// services.
+    /// Loads Compose files as `docker compose -f A -f B` does. If they have no services, the error
+    /// ends with `why_empty`, which says what was skipped.
     pub(in crate::manifest) fn of_compose(
-        files: &[PathBuf],
-        why: String,
+        paths: &[PathBuf],
+        why_empty: String,
         trust: &Trust,
     ) -> Result<(Self, Releases), ManifestError> {
-        let empty =
-            || ManifestError::Empty { path: files.last().cloned().unwrap_or_default(), why };
-        let (set, untested) = compose::load(
-            &files.iter().map(|file| files::normal(file)).collect::<Vec<_>>(),
-            &BTreeMap::new(),
-            trust,
-        )?
-        .ok_or_else(empty)?;
+        let normalized: Vec<PathBuf> = paths.iter().map(|path| files::normal(path)).collect();
+        let Some((set, untested)) = compose::load(&normalized, &BTreeMap::new(), trust)? else {
+            let path = paths.last().cloned().unwrap_or_default();
+            return Err(ManifestError::Empty { path, why: why_empty });
+        };
+
         let mut releases = Releases::default();
         releases.untested = untested;
         Ok((set, releases))
     }
 }
 
+/// The state of loading one path. Each declared folder gets a nested loader of its own.
 struct Loader {
     options: LoadOptions,
     releases: Releases,
-    /// Why the first chart that was left out cannot be rendered.
+    /// The error of the first chart that was left out because it cannot be rendered.
     refused: Option<ManifestError>,
     guard: Guard,
-    /// `--release` has selected the release whose folder this is, and so all releases in it.
+    /// Whether `--release` has selected the release that leads here, and so all releases within it.
     is_selected: bool,
     /// The ConfigMaps and Secrets of the sets that lead here.
     above: Arc<[Object]>,
+}
+
+/// The objects of a plan, by the kind of their source.
+struct PlanObjects {
+    kustomized: ManifestSet,
+    plain: ManifestSet,
+}
+
+/// The result of rendering the `helmCharts` of the kustomizations in a build.
+#[derive(Default)]
+struct RenderedCharts {
+    /// The objects, by the absolute folder of their kustomization.
+    by_folder: BTreeMap<PathBuf, ManifestSet>,
+    remarks: Vec<(Place, String)>,
+    first_failure: Option<ManifestError>,
 }
 
 impl Loader {
@@ -171,6 +189,8 @@ impl Loader {
         }
     }
 
+    /// Completes a set that was read, and gives its objects their default namespace. If the set is
+    /// empty, the Compose files of the path are loaded instead.
     async fn finish(
         mut self,
         path: &Path,
@@ -178,297 +198,402 @@ impl Loader {
     ) -> Result<(ManifestSet, Releases), ManifestError> {
         self.follow_skipped(&mut set).await;
         self.releases.untested.extend(untested::of_operators(&set));
-        if self.releases.declared.is_empty()
-            && (self.releases.is_empty() || self.options.charts.namespace.is_some())
-        {
-            set.settle_in(self.options.charts.namespace.as_deref(), self.releases.is_kustomized);
+
+        let declares_releases = !self.releases.declared.is_empty();
+        let given_namespace = self.options.charts.namespace.as_deref();
+        if !declares_releases && (self.releases.is_empty() || given_namespace.is_some()) {
+            set.settle_in(given_namespace, self.releases.is_kustomized);
         } else {
             set.settle();
         }
         self.releases.unresolved.mark(&mut set);
-        if !set.objects.is_empty() || !self.releases.declared.is_empty() {
+
+        if !set.objects.is_empty() || declares_releases {
             return Ok((set, self.releases));
-        } else if let Some(error) = self.refused {
+        }
+        if let Some(error) = self.refused {
             return Err(error);
         }
-        let why: Vec<String> =
-            set.remarks.iter().take(3).map(|(place, words)| format!("{place}: {words}")).collect();
-        let why = if why.is_empty() { String::new() } else { format!(": {}", why.join("; ")) };
-        match compose::files_of(path, self.options.root()) {
-            files if files.is_empty() => Err(ManifestError::Empty { path: path.to_owned(), why }),
-            files => ManifestSet::of_compose(&files, why, &self.options.trust),
+
+        let why = quote_first_remarks(&set);
+        let compose_files = compose::files_of(path, self.options.root());
+        if compose_files.is_empty() {
+            return Err(ManifestError::Empty { path: path.to_owned(), why });
         }
+        ManifestSet::of_compose(&compose_files, why, &self.options.trust)
     }
 
-    /// The objects of a plan, before they get their default namespace. `folder` is the declaration
-    /// that leads here.
+    /// Renders the release that the given path names, and the releases that its chart declares.
+    async fn read_release(&mut self, release: &Release) -> Result<ManifestSet, ManifestError> {
+        let result = self.releases.install(release, &self.options).await;
+        let mut set = result.map_err(|words| ManifestError::Release {
+            place: release.place(self.options.root()),
+            words,
+        })?;
+        self.follow_charts(0, &mut set).await?;
+        Ok(set)
+    }
+
+    /// Returns the objects of a plan and of all that they declare, before they get their default
+    /// namespace. `folder` is the declaration that leads here, or `None` for the user's own path.
     async fn read(
         &mut self,
         path: &Path,
         plan: Plan,
         folder: Option<&Folder>,
     ) -> Result<ManifestSet, ManifestError> {
-        let all = plan.kustomizations.iter().chain(&plan.files).filter(|_| folder.is_some());
-        self.releases.followed.extend(
-            all.map(|path| files::normal(path))
-                .chain(folder.into_iter().flat_map(Folder::components)),
-        );
-        if folder.is_none() {
-            self.guard = self
-                .guard
-                .follow(self.options.root().real(path))
-                .map_err(|refused| refused.at(Place::of_file(path)))?;
+        if let Some(folder) = folder {
+            self.record_followed(&plan, folder);
+        } else {
+            let followed = self.guard.follow(self.options.root().real(path));
+            self.guard = followed.map_err(|refused| refused.at(Place::of_file(path)))?;
         }
-        let (helmfiles, charts) =
-            (helmfiles_in(path, &plan.files, self.options.root()), plan.charts.clone());
-        let (mut set, plain) = self.build(path, plan, folder).await?;
-        let count = set.objects.len();
+
+        let helmfiles = helmfiles_in(path, &plan.files, self.options.root());
+        let charts = plan.charts.clone();
+        let PlanObjects { kustomized: mut set, plain } = self.build(path, plan, folder).await?;
+        let kustomized_count = set.objects.len();
         set.append(plain);
         if let Some(folder) = folder {
             folder.adopt(&mut set.objects);
             self.releases.substitute(folder, &mut set.objects)?;
         }
-        let declared = self.declarations(&set.objects, &helmfiles).await;
-        let mut installed = self.install(&declared, &mut set).await?;
+
+        let declarations = self.declarations(&set.objects, &helmfiles).await;
+        let mut installed = self.install(&declarations, &mut set).await?;
         for chart in &charts {
-            if !self.releases.used.contains(&files::normal(chart)) {
-                let known = self.releases.count();
-                installed.append(self.chart(chart).await?);
-                self.follow_charts(known, &mut installed).await?;
+            let is_declared = self.releases.used.contains(&files::normal(chart));
+            if !is_declared {
+                let earlier_releases = self.releases.count();
+                installed.append(self.read_undeclared_chart(chart).await?);
+                self.follow_charts(earlier_releases, &mut installed).await?;
             }
         }
-        let count = count.min(set.objects.len());
-        set.objects.splice(count..count, installed.objects);
+
+        // The releases go between the kustomizations and the plain files. Installing may have
+        // removed objects from the set.
+        let position = kustomized_count.min(set.objects.len());
+        set.objects.splice(position..position, installed.objects);
         set.remarks.append(&mut installed.remarks);
         Ok(set)
     }
 
-    /// The objects of a plan's kustomizations, and those of its plain files.
+    /// Records the kustomizations, files and components that are read for a declared folder.
+    fn record_followed(&mut self, plan: &Plan, folder: &Folder) {
+        let paths = plan.kustomizations.iter().chain(&plan.files);
+        self.releases.followed.extend(paths.map(|path| files::normal(path)));
+        self.releases.followed.extend(folder.components());
+    }
+
+    /// Builds the kustomizations of a plan, and reads its plain files.
     async fn build(
         &mut self,
         path: &Path,
         plan: Plan,
         folder: Option<&Folder>,
-    ) -> Result<(ManifestSet, ManifestSet), ManifestError> {
-        let trust = self.options.trust.clone();
-        let build = |path: &Path| Build {
-            is_unrestricted: folder.is_some_and(|folder| folder.tool == Tool::Flux),
-            ..Build::of(path, &trust)
-        };
-        if let Some(edited) = folder.map(|folder| folder.edited(&plan)).transpose()?.flatten() {
-            return Ok((
-                self.kustomize(path, Build { edited: Some(edited), ..build(path) }).await?,
-                ManifestSet::default(),
-            ));
+    ) -> Result<PlanObjects, ManifestError> {
+        let is_unrestricted = folder.is_some_and(|folder| folder.tool == Tool::Flux);
+
+        // An edited kustomization covers the whole plan.
+        if let Some(folder) = folder
+            && let Some(edited) = folder.edited(&plan)?
+        {
+            let unedited = Build::of(path, &self.options.trust);
+            let build = Build { edited: Some(edited), is_unrestricted, ..unedited };
+            let kustomized = self.kustomize(path, build).await?;
+            return Ok(PlanObjects { kustomized, plain: ManifestSet::default() });
         }
-        let (Plan { mut kustomizations, files: plain, parsed, .. }, given) =
-            (plan, path.to_owned());
-        let root = trust.root().clone();
-        let (plain, mut built) = (
-            blocking(path, move || read_files(&given, &plain, parsed, &root)).await?,
-            ManifestSet::default(),
-        );
+
+        let Plan { mut kustomizations, files: plain_files, parsed, .. } = plan;
+        let given = path.to_owned();
+        let root = self.options.root().clone();
+        let plain = blocking(path, move || read_files(&given, &plain_files, parsed, &root)).await?;
         if folder.is_none() && !kustomizations.is_empty() {
-            // A kustomization that a file beside it declares is built as that says.
-            for applied in
-                declared(&plain.objects, &[], &self.options).iter().filter_map(Declared::folder)
-            {
-                let of_it = applied.plan()?.kustomizations;
-                kustomizations.retain(|own| {
-                    !of_it.iter().any(|other| {
-                        self.options.root().real(other) == self.options.root().real(own)
-                    }) || !applied.differs_from_files()
-                });
-            }
+            self.remove_declared_kustomizations(&mut kustomizations, &plain.objects)?;
         }
+
         self.releases.is_kustomized |= !kustomizations.is_empty();
+        let mut kustomized = ManifestSet::default();
         for kustomization in kustomizations {
-            built.append(self.kustomize(path, build(&kustomization)).await?);
+            let build = Build { is_unrestricted, ..Build::of(&kustomization, &self.options.trust) };
+            kustomized.append(self.kustomize(path, build).await?);
         }
-        Ok((built, plain))
+        Ok(PlanObjects { kustomized, plain })
     }
 
-    /// The objects of a chart that no file declares. One that cannot be rendered does not stand in
-    /// the way of other manifests.
-    async fn chart(&mut self, chart: &Path) -> Result<ManifestSet, ManifestError> {
+    /// Removes the kustomizations that one of `objects` declares with changes. They are built
+    /// later, as their declaration says.
+    fn remove_declared_kustomizations(
+        &self,
+        kustomizations: &mut Vec<PathBuf>,
+        objects: &[Object],
+    ) -> Result<(), ManifestError> {
+        let root = self.options.root();
+        let declarations = declared(objects, &[], &self.options);
+        for folder in declarations.iter().filter_map(Declared::folder) {
+            let applied: Vec<PathBuf> =
+                folder.plan()?.kustomizations.iter().map(|path| root.real(path)).collect();
+            kustomizations
+                .retain(|path| !applied.contains(&root.real(path)) || !folder.differs_from_files());
+        }
+        Ok(())
+    }
+
+    /// Returns the objects of a chart that no file declares. A chart that cannot be rendered is
+    /// left out, so that the other manifests still load.
+    async fn read_undeclared_chart(&mut self, chart: &Path) -> Result<ManifestSet, ManifestError> {
         let release = Release::of_folder(chart, &self.options.charts);
-        let words = match self.releases.install(&release, &self.options).await {
-            Ok(mut set) => {
-                let unused: Vec<_> = files::walk(chart, self.options.root())?
-                    .files
-                    .into_iter()
-                    .filter(|file| chart_of_values(file, self.options.root()) == Some(chart))
-                    .collect();
-                if let Some(file) = unused.first().filter(|_| self.options.charts.values.is_empty())
-                {
-                    set.remark(
-                        Place::of_file(files::normal(file)),
-                        "the chart ran with its default values; name this file to test it",
-                    );
-                }
-                return Ok(set);
-            }
-            Err(words) => words,
+        let mut set = match self.releases.install(&release, &self.options).await {
+            Ok(set) => set,
+            Err(reason) => return self.leave_out_chart(chart, &release, reason),
         };
-        let (place, subject) = (
-            release.place(self.options.root()),
-            format!("chart {}", files::normal(chart).display()),
-        );
-        let error = match helm::first_template(chart, self.options.root())?
-            .filter(|_| which::which("helm").is_err())
+
+        let root = self.options.root();
+        let chart_files = files::walk(chart, root)?.files;
+        let values_file =
+            chart_files.iter().find(|file| chart_of_values(file, root) == Some(chart));
+        if let Some(file) = values_file
+            && self.options.charts.values.is_empty()
         {
-            Some(place) => ManifestError::Chart { place, chart: files::normal(chart) },
-            None => ManifestError::Release { place: place.clone(), words: words.clone() },
+            set.remark(
+                Place::of_file(files::normal(file)),
+                "the chart ran with its default values; name this file to test it",
+            );
+        }
+        Ok(set)
+    }
+
+    /// Records that a chart cannot be rendered. Returns a set that only has a remark about that.
+    fn leave_out_chart(
+        &mut self,
+        chart: &Path,
+        release: &Release,
+        reason: String,
+    ) -> Result<ManifestSet, ManifestError> {
+        let root = self.options.root();
+        let place = release.place(root);
+        let error = match helm::first_template(chart, root)? {
+            Some(template) if which::which("helm").is_err() => {
+                ManifestError::Chart { place: template, chart: files::normal(chart) }
+            }
+            _ => ManifestError::Release { place: place.clone(), words: reason.clone() },
         };
+
         let mut set = ManifestSet::default();
-        set.remark(
-            Place::of_file(files::normal(chart)),
-            format!("this chart is left out: {error}"),
-        );
-        let untested = || Untested {
-            needs_operator: false,
-            subject,
-            place,
-            fingerprint: words.clone(),
-            reason: words,
-        };
-        self.releases.untested.extend(has_redis_below(chart, self.options.root()).then(untested));
+        let remark = format!("this chart is left out: {error}");
+        set.remark(Place::of_file(files::normal(chart)), remark);
+
+        if has_redis_below(chart, root) {
+            self.releases.untested.push(Untested {
+                needs_operator: false,
+                subject: format!("chart {}", files::normal(chart).display()),
+                place,
+                fingerprint: reason.clone(),
+                reason,
+            });
+        }
         self.refused.get_or_insert(error);
         Ok(set)
     }
 
+    /// Builds one kustomization. `given` is the path that is being loaded.
     async fn kustomize(
         &mut self,
         given: &Path,
         mut build: Build,
     ) -> Result<ManifestSet, ManifestError> {
-        let (mut charts, mut remarks, mut failed) = (BTreeMap::new(), Vec::new(), None);
-        let folder = &build.folder;
-        Kustomization::check_references(folder, build.edited.as_ref(), &build.trust)?;
+        Kustomization::check_references(&build.folder, build.edited.as_ref(), &build.trust)?;
         if let Some(set) = listing::read(&build) {
             return Ok(set);
         }
-        let all = build.kustomizations()?;
-        let lacking: Vec<_> = all.iter().flat_map(secrets::lacking).collect();
-        build.lacks_secrets = !lacking.is_empty();
-        for kustomization in
-            all.iter().filter(|kustomization| kustomization.object.at("/helmCharts").is_some())
-        {
-            let declared = of_kustomization(kustomization, &build.trust);
-            let (untested, left_out) = (self.releases.untested.len(), self.releases.left_out.len());
-            let mut set = ManifestSet::default();
-            self.releases
-                .install_declared(
-                    &declared.iter().collect::<Vec<_>>(),
-                    &[],
-                    &mut set,
-                    &self.options,
-                )
-                .await;
-            let first =
-                self.releases.untested.get(untested).or(self.releases.left_out.get(left_out));
-            failed = failed.or(first.map(|first| (first.place.clone(), first.reason.clone())));
-            remarks.append(&mut set.remarks);
-            let whole = Path::new(".")
-                .join(&kustomization.folder)
-                .under(self.options.root())
-                .canonicalize();
-            charts.insert(
-                whole.map_err(|cause| ManifestError::Unreadable { path: folder.clone(), cause })?,
-                set,
-            );
-        }
-        let failed = failed.map(|(place, words)| ManifestError::Release { place, words });
-        // A patch for a chart that is missing fails too.
-        let rendered = kustomize::render(&build, &charts).await;
-        let (output, rendered_in) = match rendered.or_else(|error| {
-            super::prerendered::find(folder, self.options.root())
-                .filter(|_| build.edited.is_none())
-                .ok_or(error)
-        }) {
+
+        let kustomizations = build.kustomizations()?;
+        let missing_secrets: Vec<Lacking> =
+            kustomizations.iter().flat_map(secrets::lacking).collect();
+        build.lacks_secrets = !missing_secrets.is_empty();
+        let RenderedCharts { by_folder: charts, mut remarks, first_failure } =
+            self.render_helm_charts(&kustomizations, &build).await?;
+
+        let result = render_or_use_prerendered(&build, &charts, self.options.root()).await;
+        let (output, rendered_in) = match result {
             Ok(rendered) => rendered,
-            Err(ManifestError::Kustomize { words, .. })
-                if failed.is_none() && build.lacks_secrets =>
-            {
-                let (place, name) = (lacking[0].place.clone(), &lacking[0].name);
-                let words = format!(
-                    "it needs {name}, which git ignores, and does not build without it: {words}; \
-                     create that file first"
+            // A patch for a missing chart fails too, so the chart's error comes first.
+            Err(error) => {
+                return Err(
+                    first_failure.unwrap_or_else(|| blame_missing_secret(error, &missing_secrets))
                 );
-                return Err(ManifestError::Release { place, words });
             }
-            Err(error) => return Err(failed.unwrap_or(error)),
         };
-        let of_redis = lacking
-            .iter()
-            .find(|one| mentions_redis(&one.name))
-            .map(|one| (one.place.clone(), one.name.clone()));
-        for one in lacking {
-            remarks.push((one.place.clone(), format!("{} {}", one.name, ignore::LEFT_OUT)));
-            self.releases.referred.extend(ignore::gitignores(&one.file, self.options.root()));
-            self.releases.stand_ins.insert(format!("the file {}", one.name), one.place);
+
+        for secret in &missing_secrets {
+            remarks.push((secret.place.clone(), format!("{} {}", secret.name, ignore::LEFT_OUT)));
+            self.releases.referred.extend(ignore::gitignores(&secret.file, self.options.root()));
+            let stand_in = format!("the file {}", secret.name);
+            self.releases.stand_ins.insert(stand_in, secret.place.clone());
         }
-        self.refused = self.refused.take().or(failed);
+        if self.refused.is_none() {
+            self.refused = first_failure;
+        }
+
         let path = given.to_owned();
         let mut set =
             blocking(given, move || build.objects(&path, &output, &rendered_in, charts)).await?;
-        if let Some((place, name)) = of_redis.filter(|_| Roles::of(&set).servers().next().is_none())
-        {
-            let words = format!(
-                "it needs {name}, which git ignores and which may hold its Redis; create that \
-                 file first"
-            );
-            return Err(ManifestError::Release { place, words });
-        }
+        check_redis_is_not_missing(&set, &missing_secrets)?;
         set.remarks.append(&mut remarks);
         Ok(set)
     }
+
+    /// Renders the `helmCharts` of the kustomizations in a build.
+    async fn render_helm_charts(
+        &mut self,
+        kustomizations: &[Kustomization],
+        build: &Build,
+    ) -> Result<RenderedCharts, ManifestError> {
+        let mut charts = RenderedCharts::default();
+        for kustomization in kustomizations {
+            if kustomization.object.at("/helmCharts").is_none() {
+                continue;
+            }
+
+            let declarations = of_kustomization(kustomization, &build.trust);
+            let declarations: Vec<&Declared> = declarations.iter().collect();
+            let untested_before = self.releases.untested.len();
+            let left_out_before = self.releases.left_out.len();
+            let mut set = ManifestSet::default();
+            self.releases.install_declared(&declarations, &[], &mut set, &self.options).await;
+
+            // A chart that has failed was added to one of these lists.
+            let new_untested = self.releases.untested.get(untested_before);
+            let new_left_out = self.releases.left_out.get(left_out_before);
+            if let Some(failed) = new_untested.or(new_left_out) {
+                charts.first_failure.get_or_insert_with(|| ManifestError::Release {
+                    place: failed.place.clone(),
+                    words: failed.reason.clone(),
+                });
+            }
+            charts.remarks.append(&mut set.remarks);
+
+            let folder = Path::new(".").join(&kustomization.folder).under(self.options.root());
+            let absolute_folder = folder
+                .canonicalize()
+                .map_err(|cause| ManifestError::Unreadable { path: build.folder.clone(), cause })?;
+            charts.by_folder.insert(absolute_folder, set);
+        }
+        Ok(charts)
+    }
 }
 
+/// Runs kustomize. If that fails for an unedited example, its prerendered output is used.
+async fn render_or_use_prerendered(
+    build: &Build,
+    charts: &BTreeMap<PathBuf, ManifestSet>,
+    root: &Root,
+) -> Result<(Output, PathBuf), ManifestError> {
+    match kustomize::render(build, charts).await {
+        Err(error) if build.edited.is_none() => prerendered::find(&build.folder, root).ok_or(error),
+        result => result,
+    }
+}
+
+/// Attributes an error of kustomize to the first missing secret file, if there is one.
+fn blame_missing_secret(error: ManifestError, missing_secrets: &[Lacking]) -> ManifestError {
+    let Some(Lacking { name, place, .. }) = missing_secrets.first() else { return error };
+    let ManifestError::Kustomize { words, .. } = &error else { return error };
+    let words = format!(
+        "it needs {name}, which git ignores, and does not build without it: {words}; create that \
+         file first"
+    );
+    ManifestError::Release { place: place.clone(), words }
+}
+
+/// Fails if a set has no Redis, and the name of a missing secret file suggests that it holds one.
+fn check_redis_is_not_missing(
+    set: &ManifestSet,
+    missing_secrets: &[Lacking],
+) -> Result<(), ManifestError> {
+    let suspect = missing_secrets.iter().find(|secret| mentions_redis(&secret.name));
+    let Some(Lacking { name, place, .. }) = suspect else { return Ok(()) };
+    if Roles::of(set).servers().next().is_some() {
+        return Ok(());
+    }
+
+    let words = format!(
+        "it needs {name}, which git ignores and which may hold its Redis; create that file first"
+    );
+    Err(ManifestError::Release { place: place.clone(), words })
+}
+
+/// Returns the first remarks of a set as the end of an error message. It is empty without remarks.
+fn quote_first_remarks(set: &ManifestSet) -> String {
+    if set.remarks.is_empty() {
+        return String::new();
+    }
+    let first_remarks = set.remarks.iter().take(MAX_QUOTED_REMARKS);
+    let quoted: Vec<String> =
+        first_remarks.map(|(place, remark)| format!("{place}: {remark}")).collect();
+    format!(": {}", quoted.join("; "))
+}
+
+/// Reads plain manifest files in parallel. `parsed` has those that were read already.
 fn read_files(
     given: &Path,
-    plain: &[PathBuf],
+    paths: &[PathBuf],
     mut parsed: BTreeMap<PathBuf, ManifestSet>,
     root: &Root,
 ) -> Result<ManifestSet, ManifestError> {
-    let (mut set, mut skipped) = (ManifestSet::default(), Vec::new());
-    let plain: Vec<&PathBuf> = plain.iter().filter(|file| !is_helmfile(file)).collect();
-    let read = |file: &&PathBuf| {
-        let mut set = ManifestSet::default();
-        if !parsed.contains_key(*file) {
-            set.read_in(&files::read_text(file, root)?, &files::normal(file))?;
+    let manifests: Vec<&PathBuf> = paths.iter().filter(|file| !is_helmfile(file)).collect();
+    let results = files::on_all_cores(&manifests, |file| {
+        if parsed.contains_key(*file) { Ok(ManifestSet::default()) } else { read_file(file, root) }
+    });
+
+    let mut set = ManifestSet::default();
+    let mut in_subfolders = Vec::new();
+    for (file, result) in manifests.into_iter().zip(results) {
+        let file_set = match parsed.remove(file) {
+            Some(file_set) => file_set,
+            None => result?,
+        };
+        if !file_set.objects.is_empty() && is_in_subfolder(file, given, root) {
+            in_subfolders.push(file.as_path());
         }
-        Ok(set)
-    };
-    for (&file, read) in plain.iter().zip(files::on_all_cores(&plain, read)) {
-        let read = parsed.remove(file).map_or(read, Ok::<_, ManifestError>)?;
-        let is_below =
-            given.under(root).is_dir() && files::normal(file).starts_with(files::normal(given));
-        if !read.objects.is_empty()
-            && is_below
-            && file.parent().map(files::normal) != Some(files::normal(given))
-        {
-            skipped.push(file);
-        }
-        set.append(read);
+        set.append(file_set);
     }
-    if let [first, more @ ..] = skipped.as_slice() {
-        let first = first.strip_prefix(given).unwrap_or(first).display();
-        let more =
-            if more.is_empty() { String::new() } else { format!(" and {} more", more.len()) };
-        set.remark(
-            Place::of_file(
-                Some(files::normal(given))
-                    .filter(|path| path != Path::new(""))
-                    .unwrap_or_else(|| given.to_owned()),
-            ),
-            format!("`kubectl apply -f` skips {first}{more} unless it is given `-R`"),
-        );
-    }
+
+    remark_on_subfolders(&mut set, given, &in_subfolders);
     Ok(set)
 }
 
-/// Runs what blocks on a thread for that.
+fn read_file(file: &Path, root: &Root) -> Result<ManifestSet, ManifestError> {
+    let mut set = ManifestSet::default();
+    set.read_in(&files::read_text(file, root)?, &files::normal(file))?;
+    Ok(set)
+}
+
+/// Whether a file is below the folder `given`, but not directly in it.
+fn is_in_subfolder(file: &Path, given: &Path, root: &Root) -> bool {
+    let folder = files::normal(given);
+    given.under(root).is_dir()
+        && files::normal(file).starts_with(&folder)
+        && file.parent().map(files::normal) != Some(folder)
+}
+
+/// Warns that `kubectl apply` needs `-R` for the manifests in subfolders, if there are any.
+fn remark_on_subfolders(set: &mut ManifestSet, given: &Path, in_subfolders: &[&Path]) {
+    let [first, others @ ..] = in_subfolders else { return };
+    let first = first.strip_prefix(given).unwrap_or(first).display();
+    let more =
+        if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+
+    let normalized = files::normal(given);
+    let folder = if normalized == Path::new("") { given } else { normalized.as_path() };
+    set.remark(
+        Place::of_file(folder),
+        format!("`kubectl apply -f` skips {first}{more} unless it is given `-R`"),
+    );
+}
+
+/// Runs blocking work on one of Tokio's threads for that. `path` is named in the error if the task
+/// is cancelled.
 pub(in crate::manifest) async fn blocking<T: Send + 'static>(
     path: &Path,
     work: impl FnOnce() -> Result<T, ManifestError> + Send + 'static,

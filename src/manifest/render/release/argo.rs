@@ -1,4 +1,5 @@
-//! Reads an Argo CD `Application`.
+//! Reads an Argo CD `Application`, and works out the chart or the folder that each of its sources
+//! installs.
 
 use super::{
     Declared, Folder, Installs, Release, Remote, Source, Tool, repository,
@@ -20,266 +21,332 @@ use crate::{
         render::{kustomization::Kustomization, overlay::Overlay},
     },
 };
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::path::{Path, PathBuf};
 
-/// One release for each source that installs something.
+/// The fields of a source's `kustomize` that go into the kustomization.
+const OVERLAY_FIELDS: [&str; 9] = [
+    "patches",
+    "components",
+    "images",
+    "replicas",
+    "namespace",
+    "namePrefix",
+    "nameSuffix",
+    "commonLabels",
+    "commonAnnotations",
+];
+
+/// Returns one release for each source that names a chart or a path.
 pub(super) fn read(application: &Object, trust: &Trust) -> Vec<Declared> {
     let mut sources: Vec<(String, &Value)> = application.items_at("/spec/sources").collect();
-    if sources.is_empty() {
-        sources.extend(
-            application.at("/spec/source").map(|source| ("/spec/source".to_owned(), source)),
-        );
+    if sources.is_empty()
+        && let Some(source) = application.at("/spec/source")
+    {
+        sources.push(("/spec/source".to_owned(), source));
     }
-    sources.retain(|(_, source)| has(source, "/chart") || has(source, "/path"));
-    let declared = |(at, source): (String, &Value)| {
-        let (mut merged, files) =
-            (application.clone(), override_files(application, source, trust.root()));
-        let installs =
-            files.iter().try_for_each(|file| merge_override(&mut merged, &at, file, trust));
-        let installs = installs
-            .and_then(|()| self::installs(&merged, &at, merged.at(&at).unwrap_or(source), trust));
-        let mut declared =
-            Declared::new(application.kind(), application.name(), &merged, &at, installs, trust);
-        declared.referred.extend(files);
-        declared
-    };
-    sources.into_iter().map(declared).collect()
-}
 
-/// The files in a source's folder that change its options.
-fn override_files(application: &Object, source: &Value, root: &Root) -> Vec<PathBuf> {
-    let folder = source["path"]
-        .as_str()
-        .and_then(|name| repository::path(&application.place.file, name, root));
-    let names =
-        [".argocd-source.yaml".to_owned(), format!(".argocd-source-{}.yaml", application.name())];
-    names
-        .iter()
-        .filter_map(|name| Some(folder.as_ref()?.join(name)))
-        .filter(|file| file.under(root).is_file())
+    sources
+        .into_iter()
+        .filter(|(_, source)| has(source, "/chart") || has(source, "/path"))
+        .map(|(at, source)| read_source(application, &at, source, trust))
         .collect()
 }
 
-fn merge_override(
+/// Reads the source to which `at` points, with the options of its override files.
+fn read_source(application: &Object, at: &str, source: &Value, trust: &Trust) -> Declared {
+    let overrides = override_files(application, source, trust.root());
+    let mut merged = application.clone();
+    let installs = merge_overrides(&mut merged, at, &overrides, trust).and_then(|()| {
+        let source = merged.at(at).unwrap_or(source);
+        ApplicationSource { application: &merged, at, source, trust }.installs()
+    });
+
+    let mut declared =
+        Declared::new(application.kind(), application.name(), &merged, at, installs, trust);
+    declared.referred.extend(overrides);
+    declared
+}
+
+/// Returns the files in a source's folder that override its options.
+fn override_files(application: &Object, source: &Value, root: &Root) -> Vec<PathBuf> {
+    let Some(path) = source["path"].as_str() else { return Vec::new() };
+    let Some(folder) = repository::path(&application.place.file, path, root) else {
+        return Vec::new();
+    };
+
+    let names =
+        [".argocd-source.yaml".to_owned(), format!(".argocd-source-{}.yaml", application.name())];
+    names.iter().map(|name| folder.join(name)).filter(|file| file.under(root).is_file()).collect()
+}
+
+/// Merges the options in the override files into the source to which `at` points.
+fn merge_overrides(
     application: &mut Object,
     at: &str,
-    file: &Path,
+    overrides: &[PathBuf],
     trust: &Trust,
 ) -> Result<(), String> {
-    let options = values::read(&values::admitted(file.to_owned(), trust)?, trust.root())?;
-    for field in ["/helm", "/kustomize", "/directory", "/plugin"] {
-        application.merge_field(&format!("{at}{field}"), &options, field);
+    for file in overrides {
+        let file = values::admitted(file.clone(), trust)?;
+        let options = values::read(&file, trust.root())?;
+        for field in ["/helm", "/kustomize", "/directory", "/plugin"] {
+            application.merge_field(&format!("{at}{field}"), &options, field);
+        }
     }
     Ok(())
 }
 
-fn folder(
-    application: &Object,
-    at: &str,
-    source: &Value,
-    path: PathBuf,
-    namespace: Option<String>,
-    trust: &Trust,
-) -> Result<Folder, String> {
-    let fields = [
-        "patches",
-        "components",
-        "images",
-        "replicas",
-        "namespace",
-        "namePrefix",
-        "nameSuffix",
-        "commonLabels",
-        "commonAnnotations",
-    ];
-    let (options, mut overlay) =
-        (&source["kustomize"], Overlay::of(application, &format!("{at}/kustomize"), &fields));
-    if !overlay.is_empty() {
-        let own = Kustomization::read(&path, trust.root()).map_err(|error| error.to_string())?;
-        let own = own.ok_or(
-            "its field kustomize needs a valid kustomization.yaml in its path; add one, or remove \
-             the field",
-        )?;
-        overlay
-            .entries_mut("images")
-            .into_iter()
-            .flatten()
-            .for_each(|entry| *entry = image(text(entry, ""), &own));
-    }
-    for count in overlay
-        .entries_mut("replicas")
-        .into_iter()
-        .flatten()
-        .filter_map(|entry| entry.get_mut("count"))
-    {
-        *count = text(count, "").parse::<u64>().map_or_else(|_| count.clone(), Value::from);
-    }
-    if options["labelWithoutSelector"] == true
-        && let Some(pairs) = pointer::remove(&mut overlay.0.json, "/commonLabels")
-    {
-        overlay.0.json["labels"] =
-            json!([{"pairs": pairs, "includeTemplates": options["labelIncludeTemplates"] == true}]);
-    }
-    let mut folder = Folder {
-        path,
-        namespace,
-        tool: Tool::ArgoCd(source["directory"].clone()),
-        overlay,
-        variables: Variables::default(),
-        trust: trust.clone(),
-    };
-    if options["ignoreMissingComponents"] == true {
-        folder.drop_missing_components();
-    }
-    Ok(folder)
+/// One source of an Application. The errors of its methods say why it cannot be rendered here.
+struct ApplicationSource<'a> {
+    application: &'a Object,
+    /// The pointer to `source` within the Application.
+    at: &'a str,
+    source: &'a Value,
+    trust: &'a Trust,
 }
 
-/// The entry that `kustomize edit set image` writes for `[old=]name[:tag][@digest]`. A `*` keeps
-/// what the kustomization has.
-fn image(argument: &str, own: &Kustomization) -> Value {
-    let (old, new) = argument.split_once('=').unwrap_or(("", argument));
-    let (new, digest) = new.split_once('@').unwrap_or((new, ""));
-    let (new, tag) =
-        new.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((new, ""));
-    let (name, new) = if old.is_empty() { (new, "") } else { (old, new) };
-    let known = list(&own.object.json, "/images")
+impl ApplicationSource<'_> {
+    /// Returns the chart or the folder that the source installs.
+    fn installs(&self) -> Result<Installs, String> {
+        for field in ["/plugin", "/helm/fileParameters"] {
+            if has(self.source, field) {
+                let field = field.trim_start_matches('/');
+                return Err(format!("its field {field} is not applied here; {RENDER_IT}"));
+            }
+        }
+
+        if let Some(remote) = self.remote_chart() {
+            return self.release(Source::Remote(remote)).map(Installs::Chart);
+        }
+
+        repository::check_revision(text(self.source, "/targetRevision"))?;
+        let path = self.path_in_tree(text(self.source, "/path"))?;
+        if self.is_rendered_by_helm(&path) {
+            self.release(Source::Local(path)).map(Installs::Chart)
+        } else {
+            self.folder(path).map(Installs::Manifests)
+        }
+    }
+
+    /// Returns the chart in a Helm repository or an OCI registry. `None` for a path in git.
+    fn remote_chart(&self) -> Option<Remote> {
+        let url = text(self.source, "/repoURL");
+        let reference = match self.source["chart"].as_str() {
+            Some(name) if url.contains("://") => format!("{url}/{name}"),
+            Some(name) => format!("oci://{url}/{name}"),
+            None if url.starts_with("oci://") => url.to_owned(),
+            None => return None,
+        };
+        Some(Remote::at(&reference, text(self.source, "/targetRevision")))
+    }
+
+    /// Whether Argo CD takes a folder for a chart. Unless the source's options name the tool, a
+    /// kustomization wins over a chart.
+    fn is_rendered_by_helm(&self, folder: &Path) -> bool {
+        let root = self.trust.root();
+        let has_options =
+            |tool: &str| self.source[tool].as_object().is_some_and(|options| !options.is_empty());
+        if has_options("kustomize") {
+            return false;
+        }
+        if !has_options("helm") && files::kustomization_in(folder, root).is_some() {
+            return false;
+        }
+        folder.join("Chart.yaml").under(root).is_file()
+    }
+
+    fn namespace(&self) -> Option<String> {
+        let of_helm = self.source["helm"]["namespace"].as_str();
+        of_helm.or(self.application.str_at("/spec/destination/namespace")).map(str::to_owned)
+    }
+
+    /// Finds a path that is relative to the root of the repository.
+    fn path_in_tree(&self, name: &str) -> Result<PathBuf, String> {
+        let path = repository::path(&self.application.place.file, name, self.trust.root())
+            .ok_or_else(|| format!("{name} is not in this repository; test it where it is"))?;
+        values::admitted(path, self.trust)
+    }
+
+    /// Returns the release of a chart with the source's `helm` options.
+    fn release(&self, chart: Source) -> Result<Release, String> {
+        let helm = &self.source["helm"];
+        let at = self.at;
+
+        let mut values = Vec::new();
+        for name in list(helm, "/valueFiles").iter().filter_map(Value::as_str) {
+            values.extend(self.values_file(name, &chart)?);
+        }
+        let inline_field = if has(helm, "/valuesObject") { "valuesObject" } else { "values" };
+        values.extend(values::inline(self.application, &format!("{at}/helm/{inline_field}"))?);
+
+        let parameters = self.application.items_at(&format!("{at}/helm/parameters"));
+        let set = parameters.map(|(at, _)| Set::of_entry(self.application, &at)).collect();
+        let name = helm["releaseName"].as_str().unwrap_or(self.application.name());
+        Ok(Release {
+            name: Some(name.to_owned()),
+            namespace: self.namespace(),
+            values,
+            set,
+            is_templated: true,
+            keeps_secrets: keeps_secrets(self.application),
+            ..Release::of(chart)
+        })
+    }
+
+    /// Resolves an entry of `valueFiles`. `None` if the file is missing and the source allows that.
+    fn values_file(&self, name: &str, chart: &Source) -> Result<Option<Values>, String> {
+        if name.contains("://") || name.contains('*') {
+            return Err(format!("a values file is encrypted, remote or a pattern; {RENDER_IT}"));
+        }
+
+        // `$reference/path` is a file of another source.
+        let in_other_source = name.strip_prefix('$').and_then(|rest| rest.split_once('/'));
+        let file = match (in_other_source, chart) {
+            (Some((reference, path)), _) => {
+                self.check_reference(reference)?;
+                self.path_in_tree(path)
+            }
+            (None, Source::Local(_)) if name.starts_with('/') => self.path_in_tree(name),
+            (None, Source::Local(folder)) => values::admitted(folder.join(name), self.trust),
+            (None, Source::Remote(_)) => return Ok(Some(Values::OfChart(name.into()))),
+        };
+
+        let may_be_missing = self.source["helm"]["ignoreMissingValueFiles"] == true;
+        let root = self.trust.root();
+        if may_be_missing && !file.as_deref().is_ok_and(|file| file.under(root).is_file()) {
+            return Ok(None);
+        }
+        Ok(Some(Values::File(file?)))
+    }
+
+    /// Fails unless the source that `$reference` names can be this working tree.
+    fn check_reference(&self, reference: &str) -> Result<(), String> {
+        let referred = list(&self.application.json, "/spec/sources")
+            .iter()
+            .find(|other| other["ref"] == reference)
+            .ok_or_else(|| format!("no source has `ref: {reference}`; add it"))?;
+
+        if has(self.source, "/path") && repository_name(self.source) != repository_name(referred) {
+            return Err(format!(
+                "its chart and its values are in different repositories; {RENDER_IT}"
+            ));
+        }
+        repository::check_revision(text(referred, "/targetRevision"))
+    }
+
+    /// Returns the folder of manifests with the source's `kustomize` and `directory` options.
+    fn folder(&self, path: PathBuf) -> Result<Folder, String> {
+        let overlay = self.overlay(&path)?;
+        let mut folder = Folder {
+            path,
+            namespace: self.namespace(),
+            tool: Tool::ArgoCd(self.source["directory"].clone()),
+            overlay,
+            variables: Variables::default(),
+            trust: self.trust.clone(),
+        };
+        if self.source["kustomize"]["ignoreMissingComponents"] == true {
+            folder.drop_missing_components();
+        }
+        Ok(folder)
+    }
+
+    /// Translates the source's `kustomize` options into the fields of a kustomization.
+    fn overlay(&self, folder: &Path) -> Result<Overlay, String> {
+        let options_at = format!("{}/kustomize", self.at);
+        let mut overlay = Overlay::of(self.application, &options_at, &OVERLAY_FIELDS);
+        if overlay.is_empty() {
+            return Ok(overlay);
+        }
+
+        let kustomization = Kustomization::read(folder, self.trust.root())
+            .map_err(|error| error.to_string())?
+            .ok_or(
+                "its field kustomize needs a valid kustomization.yaml in its path; add one, or \
+                 remove the field",
+            )?;
+        if let Some(images) = overlay.entries_mut("images") {
+            for image in images {
+                *image = image_entry(text(image, ""), &kustomization);
+            }
+        }
+
+        // Argo CD also takes a count as a string.
+        if let Some(replicas) = overlay.entries_mut("replicas") {
+            for count in replicas.iter_mut().filter_map(|entry| entry.get_mut("count")) {
+                if let Ok(number) = text(count, "").parse::<u64>() {
+                    *count = Value::from(number);
+                }
+            }
+        }
+
+        let options = &self.source["kustomize"];
+        if options["labelWithoutSelector"] == true
+            && let Some(pairs) = pointer::remove(&mut overlay.0.json, "/commonLabels")
+        {
+            let in_templates = options["labelIncludeTemplates"] == true;
+            overlay.0.json["labels"] = json!([{"pairs": pairs, "includeTemplates": in_templates}]);
+        }
+        Ok(overlay)
+    }
+}
+
+/// Returns the entry of `images` that `kustomize edit set image` writes for the argument
+/// `[old=]name[:tag][@digest]`. A `*` keeps the value that the kustomization has.
+fn image_entry(argument: &str, kustomization: &Kustomization) -> Value {
+    let (old_name, reference) = argument.split_once('=').unwrap_or(("", argument));
+    let (tagged, digest) = reference.split_once('@').unwrap_or((reference, ""));
+    // A colon before a slash belongs to the port of a registry.
+    let (image, tag) =
+        tagged.rsplit_once(':').filter(|(_, tag)| !tag.contains('/')).unwrap_or((tagged, ""));
+    let (name, new_name) = if old_name.is_empty() { (image, "") } else { (old_name, image) };
+
+    let existing = list(&kustomization.object.json, "/images")
         .iter()
         .find(|entry| entry["name"] == name)
         .unwrap_or(&Value::Null);
-    let fields = [("name", name), ("newName", new), ("newTag", tag), ("digest", digest)];
-    let fields = fields
-        .map(|(field, value)| (field, if value == "*" { text(&known[field], "") } else { value }));
-    fields.into_iter().filter(|(_, value)| !value.is_empty()).collect()
+
+    let fields = [("name", name), ("newName", new_name), ("newTag", tag), ("digest", digest)];
+    let mut entry = Map::new();
+    for (field, given) in fields {
+        let value = if given == "*" { text(&existing[field], "") } else { given };
+        if !value.is_empty() {
+            entry.insert(field.to_owned(), value.into());
+        }
+    }
+    Value::Object(entry)
+}
+
+/// Returns the last part of a source's `repoURL`, without `.git`.
+fn repository_name(source: &Value) -> &str {
+    let url = text(source, "/repoURL").trim_end_matches('/').trim_end_matches(".git");
+    url.rsplit('/').next().unwrap_or_default()
 }
 
 /// Whether a source names the root of another repository. `path: .` exists in every tree, so it
-/// must hold what the source renders.
+/// only means `folder` if that has the kustomization or the chart which the source renders.
 pub(super) fn means_another_root(source: &Value, folder: &Path, root: &Root) -> bool {
     let is_root =
         source["path"].as_str().is_some_and(|path| path.trim_matches(['.', '/']).is_empty());
+    if !is_root {
+        return false;
+    }
+
     let lacks_kustomization =
-        || has(source, "/kustomize") && files::kustomization_in(folder, root).is_none();
-    is_root
-        && (lacks_kustomization()
-            || has(source, "/helm") && !folder.join("Chart.yaml").under(root).is_file())
+        has(source, "/kustomize") && files::kustomization_in(folder, root).is_none();
+    let lacks_chart = has(source, "/helm") && !folder.join("Chart.yaml").under(root).is_file();
+    lacks_kustomization || lacks_chart
 }
 
-fn in_tree(application: &Object, name: &str, trust: &Trust) -> Result<PathBuf, String> {
-    let path = repository::path(&application.place.file, name, trust.root());
-    values::admitted(
-        path.ok_or_else(|| format!("{name} is not in this repository; test it where it is"))?,
-        trust,
-    )
-}
-
-/// Refuses the source that `$reference` names, unless it can be this tree.
-fn check_reference(application: &Object, reference: &str, source: &Value) -> Result<(), String> {
-    let referred =
-        list(&application.json, "/spec/sources").iter().find(|other| other["ref"] == reference);
-    let referred = referred.ok_or_else(|| format!("no source has `ref: {reference}`; add it"))?;
-    let repository = |source: &Value| {
-        text(source, "/repoURL")
-            .trim_end_matches('/')
-            .trim_end_matches(".git")
-            .rsplit('/')
-            .next()
-            .map(str::to_owned)
-    };
-    if has(source, "/path") && repository(source) != repository(referred) {
-        return Err(format!("its chart and its values are in different repositories; {RENDER_IT}"));
-    }
-    repository::check_revision(text(referred, "/targetRevision"))
-}
-
-fn installs(
-    application: &Object,
-    at: &str,
-    source: &Value,
-    trust: &Trust,
-) -> Result<Installs, String> {
-    let root = trust.root();
-    if let Some(field) =
-        ["/plugin", "/helm/fileParameters"].into_iter().find(|field| has(source, field))
-    {
-        return Err(format!("its field {} is not applied here; {RENDER_IT}", &field[1..]));
-    }
-    let (url, revision, helm) =
-        (text(source, "/repoURL"), text(source, "/targetRevision"), &source["helm"]);
-    let namespace = helm["namespace"]
-        .as_str()
-        .or(application.str_at("/spec/destination/namespace"))
-        .map(str::to_owned);
-    let chart = match source["chart"].as_str() {
-        Some(name) if url.contains("://") => {
-            Source::Remote(Remote::at(&format!("{url}/{name}"), revision))
-        }
-        Some(name) => Source::Remote(Remote::at(&format!("oci://{url}/{name}"), revision)),
-        None if url.starts_with("oci://") => Source::Remote(Remote::at(url, revision)),
-        None => {
-            repository::check_revision(revision)?;
-            let path = in_tree(application, text(source, "/path"), trust)?;
-            // Unless options name the tool, a kustomization wins over a chart.
-            let has_options =
-                |tool: &str| source[tool].as_object().is_some_and(|options| !options.is_empty());
-            let is_kustomization = has_options("kustomize")
-                || !has_options("helm") && files::kustomization_in(&path, root).is_some();
-            if is_kustomization || !path.join("Chart.yaml").under(root).is_file() {
-                return folder(application, at, source, path, namespace, trust)
-                    .map(Installs::Manifests);
-            }
-            Source::Local(path)
-        }
-    };
-    let mut values = Vec::new();
-    for name in list(helm, "/valueFiles").iter().filter_map(Value::as_str) {
-        let file = match (name.strip_prefix('$').and_then(|name| name.split_once('/')), &chart) {
-            _ if name.contains("://") || name.contains('*') => {
-                return Err(format!(
-                    "a values file is encrypted, remote or a pattern; {RENDER_IT}"
-                ));
-            }
-            (Some((reference, name)), _) => {
-                check_reference(application, reference, source)?;
-                in_tree(application, name, trust)
-            }
-            (None, Source::Local(_)) if name.starts_with('/') => in_tree(application, name, trust),
-            (None, Source::Local(chart)) => values::admitted(chart.join(name), trust),
-            (None, Source::Remote(_)) => {
-                values.push(Values::OfChart(name.into()));
-                continue;
-            }
-        };
-        if helm["ignoreMissingValueFiles"] != true
-            || file.as_deref().is_ok_and(|file| file.under(root).is_file())
-        {
-            values.push(Values::File(file?));
-        }
-    }
-    let field = if has(helm, "/valuesObject") { "valuesObject" } else { "values" };
-    values.extend(values::inline(application, &format!("{at}/helm/{field}"))?);
-    let set = application
-        .items_at(&format!("{at}/helm/parameters"))
-        .map(|(at, _)| Set::of_entry(application, &at))
-        .collect();
-    let name = Some(helm["releaseName"].as_str().unwrap_or(application.name()).to_owned());
-    Ok(Installs::Chart(Release {
-        name,
-        namespace,
-        values,
-        set,
-        is_templated: true,
-        keeps_secrets: keeps_secrets(application),
-        ..Release::of(chart)
-    }))
-}
-
-/// Without this option, a sync applies the ignored fields too.
+/// Whether a sync leaves Secrets as they are in the cluster.
 fn keeps_secrets(application: &Object) -> bool {
-    list(&application.json, "/spec/ignoreDifferences")
+    let ignores_secrets = list(&application.json, "/spec/ignoreDifferences")
         .iter()
-        .any(|ignored| ignored["kind"] == "Secret" || ignored["kind"] == "*")
-        && list(&application.json, "/spec/syncPolicy/syncOptions")
-            .iter()
-            .any(|option| option == "RespectIgnoreDifferences=true")
+        .any(|ignored| ignored["kind"] == "Secret" || ignored["kind"] == "*");
+    // Without this option, a sync applies the ignored fields too.
+    let respects_ignored = list(&application.json, "/spec/syncPolicy/syncOptions")
+        .iter()
+        .any(|option| option == "RespectIgnoreDifferences=true");
+    ignores_secrets && respects_ignored
 }

@@ -1,5 +1,5 @@
-//! Limits the time that advice takes. Waiting for a processor does not count, so a busy machine
-//! gives the same advice.
+//! Limits the time that is spent on advice about a Helm release. Waiting for a processor does not
+//! count, so a busy machine gives the same advice.
 
 use nix::sys::{
     resource::{UsageWho, getrusage},
@@ -10,33 +10,46 @@ use std::time::{Duration, Instant};
 /// The time for all advice about one release.
 const TIME: Duration = Duration::from_secs(8);
 
-/// It has no limit until it is resumed.
+/// Tracks the time of the steps of a search. No time is counted until [`Self::resume`] is called.
 #[derive(Debug, Default)]
 pub(crate) struct Budget {
     spent: Duration,
-    /// The longest step so far, which the next one may take too.
+    /// The duration of the longest step so far. The next step may take as long.
     longest: Duration,
-    /// The clock and the processor time when the step began.
-    since: Option<(Instant, Option<Duration>)>,
-    /// It has refused a step.
+    step_start: Option<StepStart>,
+    /// Whether the last step that was asked for has been refused.
     pub(crate) is_exhausted: bool,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct StepStart {
+    clock: Instant,
+    /// `None` if the system did not report it.
+    processor_time: Option<Duration>,
+}
+
 impl Budget {
+    /// Starts to time a step.
     pub(crate) fn resume(&mut self) {
-        self.since = Some((Instant::now(), processor_time()));
+        self.step_start =
+            Some(StepStart { clock: Instant::now(), processor_time: processor_time() });
     }
 
+    /// Counts the time of the current step, and starts to time the next.
     pub(crate) fn end_step(&mut self) {
-        let Some((clock, processor)) = self.since else { return };
-        let used = processor_time()
-            .zip(processor)
-            .map_or(Duration::MAX, |(now, then)| now.saturating_sub(then))
-            .min(clock.elapsed());
-        (self.spent, self.longest) = (self.spent + used, self.longest.max(used));
+        let Some(start) = self.step_start else { return };
+        let on_processor = match (processor_time(), start.processor_time) {
+            (Some(now), Some(at_start)) => now.saturating_sub(at_start),
+            _ => Duration::MAX,
+        };
+        let used = on_processor.min(start.clock.elapsed());
+
+        self.spent += used;
+        self.longest = self.longest.max(used);
         self.resume();
     }
 
+    /// Ends the current step, and returns whether another would still end within the limit.
     pub(super) fn allows_step(&mut self) -> bool {
         self.end_step();
         self.is_exhausted = self.spent + self.longest > TIME;
@@ -44,14 +57,17 @@ impl Budget {
     }
 }
 
-/// Of this process and of its children that have ended.
+/// Returns the processor time of this process and of its children that have ended.
 fn processor_time() -> Option<Duration> {
-    let of = |who| {
-        getrusage(who).ok().and_then(|usage| {
-            u64::try_from((usage.user_time() + usage.system_time()).num_microseconds()).ok()
-        })
-    };
-    Some(Duration::from_micros(of(UsageWho::RUSAGE_SELF)? + of(UsageWho::RUSAGE_CHILDREN)?))
+    let own = processor_micros(UsageWho::RUSAGE_SELF)?;
+    let children = processor_micros(UsageWho::RUSAGE_CHILDREN)?;
+    Some(Duration::from_micros(own + children))
+}
+
+fn processor_micros(who: UsageWho) -> Option<u64> {
+    let usage = getrusage(who).ok()?;
+    let total = usage.user_time() + usage.system_time();
+    u64::try_from(total.num_microseconds()).ok()
 }
 
 #[cfg(test)]

@@ -1,51 +1,55 @@
 //! Rewrites the calls of `now`, `randInt` and `lookup` in a Go template. No flag of `helm template`
 //! sets what they return.
 
-/// What takes the place of each call.
+/// The replacements for the calls.
+///
+/// A call with arguments, such as `lookup a b`, becomes `list a b` followed by its replacement. So
+/// the replacement is the rest of a pipeline, which gets the arguments as a list.
 pub(super) struct Calls<'c> {
-    /// An operand.
+    /// The operand that replaces `now`.
     pub(super) now: &'c str,
-    /// The rest of a pipeline, which gets the arguments as a list. `None` leaves the call as it is.
+    /// The pipeline for `randInt`. `None` leaves the call as it is.
     pub(super) rand_int: Option<&'c str>,
-    /// The same.
+    /// The pipeline for `lookup`. `None` leaves the call as it is.
     pub(super) lookup: Option<&'c str>,
 }
 
 impl Calls<'_> {
-    /// Every line keeps its number. Text, comments and strings stay as they are.
+    /// Returns the template with its calls replaced. Every line keeps its number. Text, comments
+    /// and strings stay as they are.
     pub(super) fn rewrite(&self, mut template: &str) -> String {
-        let mut out = String::with_capacity(template.len());
-        while let Some(start) = template.find("{{") {
-            out.push_str(&template[..start + 2]);
-            template = self.rewrite_action(&template[start + 2..], &mut out);
+        let mut output = String::with_capacity(template.len());
+        while let Some((text, action)) = template.split_once("{{") {
+            output.push_str(text);
+            output.push_str("{{");
+            template = self.rewrite_action(action, &mut output);
         }
-        out + template
+        output + template
     }
 
-    /// Returns the text after the action.
-    fn rewrite_action<'t>(&self, mut rest: &'t str, out: &mut String) -> &'t str {
-        // For each level of parentheses, what is appended to the current command.
-        let mut pending = vec![None];
+    /// Rewrites one action, from after its `{{` through its `}}`. Returns the text after it.
+    fn rewrite_action<'t>(&self, mut rest: &'t str, output: &mut String) -> &'t str {
+        // For each level of parentheses, the pipeline to append when its current command ends.
+        let mut pending: Vec<Option<&str>> = vec![None];
         while !rest.is_empty() {
-            let token;
-            (token, rest) = rest.split_at(token_length(rest));
-            if matches!(token, ")" | "|" | "}}" | "-}}") {
-                out.extend(pending.pop().flatten());
+            let (token, after_token) = rest.split_at(token_length(rest));
+            rest = after_token;
+
+            let ends_command = matches!(token, ")" | "|" | "}}" | "-}}");
+            if ends_command && let Some(pipeline) = pending.pop().flatten() {
+                output.push_str(pipeline);
             }
-            let pipeline = match token {
-                "randInt" => self.rand_int,
-                "lookup" => self.lookup,
-                _ => None,
-            };
-            match token {
-                "now" => out.push_str(self.now),
-                _ if pipeline.is_some() => {
-                    out.push_str("list");
-                    pending.pop();
-                    pending.push(pipeline);
-                }
-                _ => out.push_str(token),
+
+            if token == "now" {
+                output.push_str(self.now);
+            } else if let Some(pipeline) = self.pipeline_for(token) {
+                output.push_str("list");
+                pending.pop();
+                pending.push(Some(pipeline));
+            } else {
+                output.push_str(token);
             }
+
             match token {
                 "(" | "|" => pending.push(None),
                 "}}" | "-}}" => break,
@@ -54,34 +58,65 @@ impl Calls<'_> {
         }
         rest
     }
+
+    fn pipeline_for(&self, function: &str) -> Option<&str> {
+        match function {
+            "randInt" => self.rand_int,
+            "lookup" => self.lookup,
+            _ => None,
+        }
+    }
 }
 
+/// Returns the length in bytes of the first token of a text within a template action. A comment or
+/// a string that is not closed reaches to the end of the text.
 pub(super) fn token_length(text: &str) -> usize {
-    let is_of_name = |letter: char| letter.is_alphanumeric() || letter == '_';
-    let after = |letters: usize| text.char_indices().nth(letters).map_or(text.len(), |(at, _)| at);
-    let through = |from: usize, end: &str| {
-        text[from..].find(end).map_or(text.len(), |at| from + at + end.len())
-    };
     match text.as_bytes() {
-        [b'-', b'}', b'}', ..] => 3,
+        [b'-', b'}', b'}', ..] => "-}}".len(),
+        [b'}', b'}', ..] => "}}".len(),
         // A template in a quoted YAML value has escaped quotes and line breaks.
-        [b'}', b'}', ..] | [b'\\', ..] => after(2),
-        [b'/', b'*', ..] => through(2, "*/"),
-        [b'`', ..] => through(1, "`"),
-        [b'"', rest @ ..] => {
-            let mut is_escaped = false;
-            let ends = |byte: &u8| {
-                let is_end = *byte == b'"' && !is_escaped;
-                is_escaped = *byte == b'\\' && !is_escaped;
-                is_end
-            };
-            rest.iter().position(ends).map_or(text.len(), |at| at + 2)
-        }
-        _ if text.starts_with(['.', '$']) || text.starts_with(is_of_name) => text[after(1)..]
-            .find(|letter| !is_of_name(letter))
-            .map_or(text.len(), |at| after(1) + at),
-        _ => after(1),
+        [b'\\', ..] => length_of_chars(text, 2),
+        [b'/', b'*', ..] => enclosed_length(text, "/*", "*/"),
+        [b'`', ..] => enclosed_length(text, "`", "`"),
+        [b'"', ..] => string_length(text),
+        _ if text.starts_with(['.', '$']) || text.starts_with(is_name_char) => name_length(text),
+        _ => length_of_chars(text, 1),
     }
+}
+
+/// Returns the length in bytes of the first `count` characters.
+fn length_of_chars(text: &str, count: usize) -> usize {
+    text.char_indices().nth(count).map_or(text.len(), |(index, _)| index)
+}
+
+/// Returns the length of the token that starts with `open` and ends with the next `close`.
+fn enclosed_length(text: &str, open: &str, close: &str) -> usize {
+    match text[open.len()..].find(close) {
+        Some(inner_length) => open.len() + inner_length + close.len(),
+        None => text.len(),
+    }
+}
+
+/// Returns the length of the string in double quotes at the start of a text.
+fn string_length(text: &str) -> usize {
+    let mut is_escaped = false;
+    for (index, byte) in text.bytes().enumerate().skip(1) {
+        if byte == b'"' && !is_escaped {
+            return index + 1;
+        }
+        is_escaped = byte == b'\\' && !is_escaped;
+    }
+    text.len()
+}
+
+/// Returns the length of the name, `.field` or `$variable` at the start of a text.
+fn name_length(text: &str) -> usize {
+    let mut after_first = text.char_indices().skip(1);
+    after_first.find(|(_, letter)| !is_name_char(*letter)).map_or(text.len(), |(index, _)| index)
+}
+
+fn is_name_char(letter: char) -> bool {
+    letter.is_alphanumeric() || letter == '_'
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
-//! A chart with its dependencies: its files for reading, and a folder for Helm that leaves the
-//! user's untouched.
+//! Loads a Helm chart with its dependencies into memory, and gives access to its files.
+//!
+//! If Helm must see the chart in a changed form, a copy is written to a scratch folder. The user's
+//! own folder is never changed.
 
 use super::{Remote, Source, revision::Revision, values};
 use crate::{
@@ -25,308 +27,176 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-type Files = BTreeMap<PathBuf, Vec<u8>>;
+/// The size of a file's header in a tar archive.
+const TAR_HEADER_BYTES: u64 = 512;
+
+/// The contents of files, by their path within a chart.
+type ChartFiles = BTreeMap<PathBuf, Vec<u8>>;
 
 #[derive(Debug)]
 pub(super) struct Chart {
-    /// What reports call it. The files of an archive are named as if it were a folder.
-    shown: PathBuf,
-    /// `Chart.yaml`.
-    about: Value,
-    /// Without those of subcharts.
-    files: Files,
+    /// The chart's path in reports. The files of an archive are named as if it were a folder.
+    display_path: PathBuf,
+    /// The content of `Chart.yaml`.
+    metadata: Value,
+    /// The chart's own files, without those of subcharts.
+    files: ChartFiles,
     subcharts: Vec<Chart>,
-    /// The folder or archive; `None` for a subchart that is within its parent.
+    /// The folder or archive. `None` for a subchart that is within its parent.
     path: Option<PathBuf>,
-    /// Helm must not see its `values.yaml`.
+    /// Whether `values.yaml` was dropped, so that Helm must not see it.
     is_without_defaults: bool,
-    /// Where the dependency is for which this empty chart stands.
+    /// For an empty placeholder chart, the source of the dependency that has not been pulled.
     pending: Option<Source>,
 }
 
-/// Whether values switch a dependency off. `prefix` leads to those of its parent.
-fn is_off(dependency: &Value, prefix: &str, values: &Value) -> bool {
-    let name = dependency["alias"].as_str().unwrap_or(text(dependency, "/name"));
-    for key in
-        text(dependency, "/condition").split(',').map(str::trim).filter(|key| !key.is_empty())
-    {
-        let at = values::pointer_of(key);
-        let of_all = pointer::get(values, &at).filter(|_| key.starts_with("global."));
-        match of_all
-            .or_else(|| pointer::get(values, &format!("{prefix}{at}")))
-            .and_then(Value::as_bool)
-        {
-            Some(is_on) => return !is_on,
-            // Its own defaults may have this key.
-            None if key.split('.').next() == Some(name) => return false,
-            None => {}
-        }
-    }
-    let tags: Vec<bool> = list(dependency, "/tags")
-        .iter()
-        .filter_map(|tag| values["tags"][text(tag, "")].as_bool())
-        .collect();
-    !tags.is_empty() && !tags.contains(&true)
-}
-
-/// The dependencies of a `Chart.yaml` that are folders.
-fn local_dependencies(chart: &Path, about: &Value) -> Vec<PathBuf> {
-    let folders = list(about, "/dependencies")
-        .iter()
-        .filter_map(|dependency| text(dependency, "/repository").strip_prefix("file://"));
-    folders.map(|folder| files::normal(&chart.join(folder))).collect()
-}
-
-/// A chart and the folders that it depends on.
-pub(super) fn folders(chart: &Path, root: &Root) -> Vec<PathBuf> {
-    let (mut all, mut open, guard) = (Vec::new(), vec![files::normal(chart)], Guard::default());
-    while let Some(chart) = open.pop() {
-        if guard.is_first_visit(root.real(&chart)) {
-            let about = values::read(&chart.join("Chart.yaml"), root)
-                .map(|about| about.json)
-                .unwrap_or_default();
-            open.extend(local_dependencies(&chart, &about));
-        }
-        all.push(chart);
-    }
-    all
-}
-
-fn refusal(path: &Path, refused: Refused) -> io::Error {
-    io::Error::other(refused.at(Place::of_file(path)))
-}
-
-/// Spends the size of a file before it is read. An empty one counts as its header in an archive.
-fn spend(guard: &Guard, file: &Path, size: u64) -> io::Result<()> {
-    guard
-        .spend(Cost::Content, usize::try_from(size.max(512)).unwrap_or(usize::MAX))
-        .map_err(|refused| refusal(file, refused))
-}
-
-fn open_archive(packed: impl io::Read) -> tar::Archive<impl io::Read> {
-    tar::Archive::new(GzDecoder::new(packed).take(Cost::Content.limit() as u64))
-}
-
-fn unpack(name: &Path, packed: impl io::Read, guard: &Guard) -> io::Result<Files> {
-    let mut files = Files::new();
-    for entry in open_archive(packed).entries()? {
-        let (mut entry, mut content) = (entry?, Vec::new());
-        spend(guard, name, entry.size())?;
-        entry.read_to_end(&mut content)?;
-        if entry.header().entry_type().is_file() {
-            files.insert(entry.path()?.iter().skip(1).collect(), content);
-        }
-    }
-    Ok(files)
-}
-
-/// The files of a chart's folder that describe it or hold templates and values.
-fn read_folder(chart: &Path, guard: &Guard, root: &Root) -> io::Result<Files> {
-    let (mut files, mut folders) = (Files::new(), vec![(PathBuf::new(), guard.clone())]);
-    while let Some((folder, guard)) = folders.pop() {
-        for entry in fs::read_dir(Path::new(".").join(chart).join(&folder).under(root))? {
-            let name = folder.join(entry?.file_name());
-            let (path, is_needed) =
-                (chart.join(&name), name.starts_with("templates") || name.starts_with("charts"));
-            if path.under(root).is_dir() && is_needed {
-                folders.push((
-                    name,
-                    guard.follow(root.real(&path)).map_err(|refused| refusal(&path, refused))?,
-                ));
-            } else if path.under(root).is_file()
-                && (is_needed || files::is_manifest_name(&name) || name == Path::new("Chart.lock"))
-            {
-                spend(&guard, &path, path.under(root).metadata()?.len())?;
-                files.insert(name, fs::read(path.under(root))?);
-            }
-        }
-    }
-    Ok(files)
-}
-
+/// Loading.
 impl Chart {
-    /// Reads a chart and its dependencies in the tree. Empty charts stand for the others until
-    /// [`Self::pull_dependencies`].
+    /// Reads a chart and its dependencies in the working tree. Empty placeholders stand for the
+    /// other dependencies until [`Self::pull_dependencies`] is called.
     pub(super) async fn load(source: &Source, options: &LoadOptions) -> Result<Self, String> {
         let chart = Self::load_boxed(source, &Guard::default(), options).await?;
         chart.check_aliases(&Guard::default()).map_err(|error| error.to_string())?;
         Ok(chart)
     }
 
-    /// Gets the dependencies that are not switched off. `given` has the user's values.
-    pub(super) async fn pull_dependencies(
-        &mut self,
-        given: &Value,
-        options: &LoadOptions,
-    ) -> Result<(), String> {
-        if !self.pending().is_empty() {
-            let values = self.with_defaults(given);
-            self.pull(vec![String::new()], &values, &Guard::default(), options).await?;
-            self.check_aliases(&Guard::default()).map_err(|error| error.to_string())?;
-        }
-        Ok(())
-    }
-
-    /// `prefixes` lead to its values, under each name that is switched on.
-    fn pull<'s>(
-        &'s mut self,
-        prefixes: Vec<String>,
-        values: &'s Value,
-        guard: &'s Guard,
-        options: &'s LoadOptions,
-    ) -> BoxFuture<'s, Result<(), String>> {
-        Box::pin(async move {
-            for chart in &mut self.subcharts {
-                let mut on = Vec::new();
-                for dependency in list(&self.about, "/dependencies") {
-                    let name = dependency["alias"].as_str().unwrap_or(chart.name());
-                    let used = prefixes.iter().filter(|prefix| {
-                        dependency["name"] == chart.name() && !is_off(dependency, prefix, values)
-                    });
-                    on.extend(used.map(|prefix| pointer::join(prefix, name)));
-                }
-                match chart.pending.clone() {
-                    _ if on.is_empty() => {}
-                    Some(source) => *chart = Self::load_boxed(&source, guard, options).await?,
-                    None => chart.pull(on, values, guard, options).await?,
-                }
-            }
-            Ok(())
-        })
-    }
-
-    /// The names of the dependencies for which empty charts stand.
-    pub(super) fn pending(&self) -> Vec<&str> {
-        self.subcharts
-            .iter()
-            .flat_map(Self::pending)
-            .chain(self.pending.as_ref().map(|_| self.name()))
-            .collect()
-    }
-
-    /// These values over its defaults.
-    pub(super) fn with_defaults(&self, given: &Value) -> Value {
-        let mut all = json!({});
-        for (prefix, defaults) in
-            self.defaults().into_iter().filter(|(_, defaults)| defaults.json.is_object())
-        {
-            values::merge(&mut all, &values::overlay(&[(prefix, defaults.json)]));
-        }
-        values::merge(&mut all, given);
-        all
-    }
-
-    /// Helm renders a subchart once for each of its aliases.
-    fn check_aliases(&self, above: &Guard) -> io::Result<()> {
-        let guard = above
-            .follow(std::ptr::from_ref(self))
-            .map_err(|refused| refusal(&self.shown.join("Chart.yaml"), refused))?;
-        self.named_subcharts().try_for_each(|(_, chart)| chart.check_aliases(&guard))
-    }
-
+    /// Boxes the future of [`Self::load_nested`], which recurses.
     fn load_boxed<'s>(
         source: &'s Source,
-        above: &'s Guard,
+        parent_guard: &'s Guard,
         options: &'s LoadOptions,
     ) -> BoxFuture<'s, Result<Self, String>> {
-        Box::pin(Self::load_nested(source, above, options))
+        Box::pin(Self::load_nested(source, parent_guard, options))
     }
 
     async fn load_nested(
         source: &Source,
-        above: &Guard,
+        parent_guard: &Guard,
         options: &LoadOptions,
     ) -> Result<Self, String> {
         let root = options.root();
-        let (path, shown) = match source {
+        let (path, display_path) = match source {
             Source::Local(path) => (path.clone(), files::normal(path)),
-            Source::Remote(remote) => (
-                absolute(&remote.fetch(options).await?).map_err(|error| error.to_string())?,
-                remote.name.clone().into(),
-            ),
-        };
-        let guard = &above
-            .follow(root.real(&path))
-            .map_err(|refused| refusal(&shown.join("Chart.yaml"), refused).to_string())?;
-        let files = if path.under(root).is_file() {
-            fs::File::open(path.under(root)).and_then(|archive| unpack(&shown, archive, guard))
-        } else {
-            read_folder(&path, guard, root)
-        };
-        let chart = files.and_then(|files| Self::of_files(files, &shown, guard));
-        let mut chart = chart
-            .map_err(|error| format!("the chart {} cannot be read: {error}", shown.display()))?;
-        let locked =
-            chart.values(Path::new("Chart.lock")).map(|lock| lock.json).unwrap_or_default();
-        for dependency in list(&chart.about.clone(), "/dependencies")
-            .iter()
-            .filter(|_| !path.under(root).is_file())
-        {
-            let (name, repository) = (text(dependency, "/name"), text(dependency, "/repository"));
-            if repository.is_empty() || chart.subcharts.iter().any(|known| known.name() == name) {
-                continue;
+            Source::Remote(remote) => {
+                let archive = remote.fetch(options).await?;
+                let archive = absolute(&archive).map_err(|error| error.to_string())?;
+                (archive, PathBuf::from(&remote.name))
             }
-            let source = if let Some(folder) = repository.strip_prefix("file://") {
-                Source::Local(values::admitted(files::normal(&path.join(folder)), &options.trust)?)
-            } else {
-                // A lock that is older than an exact version does not count.
-                let mut remote = Remote {
-                    version: text(dependency, "/version").into(),
-                    name: name.into(),
-                    ..Remote::default()
-                };
-                let lock = list(&locked, "/dependencies")
-                    .iter()
-                    .find(|lock| lock["name"] == name && !remote.is_pinned());
-                remote.version = text(lock.unwrap_or(dependency), "/version").into();
-                remote.repository =
-                    repository.trim_start_matches('@').trim_start_matches("alias:").into();
-                Source::Remote(remote)
-            };
-            chart.subcharts.push(
-                if matches!(&source, Source::Local(folder) if folder.under(root).exists()) {
-                    Self::load_boxed(&source, guard, options).await?
-                } else {
-                    let about = json!({"apiVersion": "v2", "name": name, "version": "0.0.0"})
-                        .to_string()
-                        .into_bytes();
-                    let empty = Self::of_files(
-                        Files::from([("Chart.yaml".into(), about)]),
-                        &shown.join("charts"),
-                        guard,
-                    );
-                    Self { pending: Some(source), ..empty.map_err(|error| error.to_string())? }
-                },
-            );
+        };
+        let guard = parent_guard.follow(root.real(&path)).map_err(|refused| {
+            guard_error(&display_path.join("Chart.yaml"), refused).to_string()
+        })?;
+
+        let is_archive = path.under(root).is_file();
+        let files = if is_archive {
+            fs::File::open(path.under(root)).and_then(|file| unpack(&display_path, file, &guard))
+        } else {
+            read_folder(&path, &guard, root)
+        };
+        let chart = files.and_then(|files| Self::from_files(files, &display_path, &guard));
+        let mut chart = chart.map_err(|error| {
+            format!("the chart {} cannot be read: {error}", display_path.display())
+        })?;
+
+        if !is_archive {
+            chart.add_dependencies(&path, &guard, options).await?;
         }
-        Ok(Self { path: Some(Path::new(".").join(path).under(root)), ..chart })
+        chart.path = Some(Path::new(".").join(path).under(root));
+        Ok(chart)
     }
 
-    fn of_files(all: Files, shown: &Path, above: &Guard) -> io::Result<Self> {
-        let guard = &above.nest().map_err(|refused| refusal(shown, refused))?;
-        let (mut files, mut below) = (Files::new(), BTreeMap::<PathBuf, Files>::new());
-        for (name, content) in all {
-            let [subchart, rest]: [PathBuf; 2] =
-                [name.iter().take(2).collect(), name.iter().skip(2).collect()];
+    /// Adds a subchart for each dependency that is not in `charts/`. One that is in the working
+    /// tree is loaded, and any other gets a placeholder.
+    async fn add_dependencies(
+        &mut self,
+        folder: &Path,
+        guard: &Guard,
+        options: &LoadOptions,
+    ) -> Result<(), String> {
+        let lock =
+            self.parse_file(Path::new("Chart.lock")).map(|lock| lock.json).unwrap_or_default();
+        for dependency in list(&self.metadata, "/dependencies") {
+            let name = text(dependency, "/name");
+            let repository = text(dependency, "/repository");
+            if repository.is_empty() || self.subcharts.iter().any(|chart| chart.name() == name) {
+                continue;
+            }
+
+            let source = match repository.strip_prefix("file://") {
+                Some(relative) => {
+                    let path = files::normal(&folder.join(relative));
+                    Source::Local(values::admitted(path, &options.trust)?)
+                }
+                None => Source::Remote(remote_dependency(dependency, &lock)),
+            };
+            let is_in_tree =
+                matches!(&source, Source::Local(path) if path.under(options.root()).exists());
+            let subchart = if is_in_tree {
+                Self::load_boxed(&source, guard, options).await?
+            } else {
+                let display_path = self.display_path.join("charts");
+                Self::placeholder(name, source, &display_path, guard)
+                    .map_err(|error| error.to_string())?
+            };
+            self.subcharts.push(subchart);
+        }
+        Ok(())
+    }
+
+    /// Makes the empty chart that stands for a dependency until it is pulled from `source`.
+    fn placeholder(
+        name: &str,
+        source: Source,
+        display_path: &Path,
+        guard: &Guard,
+    ) -> io::Result<Self> {
+        let metadata = json!({"apiVersion": "v2", "name": name, "version": "0.0.0"}).to_string();
+        let files = ChartFiles::from([("Chart.yaml".into(), metadata.into_bytes())]);
+        let empty = Self::from_files(files, display_path, guard)?;
+        Ok(Self { pending: Some(source), ..empty })
+    }
+
+    /// Makes a chart from its files. The folders and archives in `charts/` become its subcharts.
+    fn from_files(
+        all_files: ChartFiles,
+        display_path: &Path,
+        parent_guard: &Guard,
+    ) -> io::Result<Self> {
+        let guard = parent_guard.nest().map_err(|refused| guard_error(display_path, refused))?;
+
+        let mut files = ChartFiles::new();
+        let mut files_by_subchart = BTreeMap::<PathBuf, ChartFiles>::new();
+        for (name, content) in all_files {
             if !name.starts_with("charts") {
                 files.insert(name, content);
-            } else if subchart != name {
-                below.entry(subchart).or_default().insert(rest, content);
-            } else if name.extension().is_some_and(|extension| extension == "tgz") {
-                below.insert(subchart, unpack(&shown.join(name), content.as_slice(), guard)?);
+                continue;
+            }
+            // The name is `charts/SUBCHART/FILE` or `charts/ARCHIVE`.
+            let subchart: PathBuf = name.iter().take(2).collect();
+            if subchart != name {
+                let name_in_subchart: PathBuf = name.iter().skip(2).collect();
+                files_by_subchart.entry(subchart).or_default().insert(name_in_subchart, content);
+            } else if has_archive_name(&name) {
+                let unpacked = unpack(&display_path.join(name), content.as_slice(), &guard)?;
+                files_by_subchart.insert(subchart, unpacked);
             }
         }
-        below.retain(|_, files| files.contains_key(Path::new("Chart.yaml")));
-        let subcharts =
-            below.into_iter().map(|(name, files)| Self::of_files(files, &shown.join(name), guard));
-        let about = files
+
+        let metadata = files
             .get(Path::new("Chart.yaml"))
             .ok_or_else(|| io::Error::other("it has no Chart.yaml"))?;
-        let about = yaml::embedded(&String::from_utf8_lossy(about)).unwrap_or_default();
+        let metadata = yaml::embedded(&String::from_utf8_lossy(metadata)).unwrap_or_default();
+
+        let mut subcharts = Vec::new();
+        for (name, subchart_files) in files_by_subchart {
+            if subchart_files.contains_key(Path::new("Chart.yaml")) {
+                subcharts.push(Self::from_files(subchart_files, &display_path.join(name), &guard)?);
+            }
+        }
         Ok(Self {
-            shown: shown.to_owned(),
-            about,
-            subcharts: subcharts.collect::<io::Result<_>>()?,
+            display_path: display_path.to_owned(),
+            metadata,
+            subcharts,
             files,
             path: None,
             is_without_defaults: false,
@@ -334,238 +204,519 @@ impl Chart {
         })
     }
 
-    pub(super) fn name(&self) -> &str {
-        self.about["name"].as_str().unwrap_or("release-name")
+    /// Pulls the dependencies that the values do not disable. `given` has the user's values.
+    pub(super) async fn pull_dependencies(
+        &mut self,
+        given: &Value,
+        options: &LoadOptions,
+    ) -> Result<(), String> {
+        if !self.pending().is_empty() {
+            let values = self.with_defaults(given);
+            self.pull_enabled(vec![String::new()], &values, &Guard::default(), options).await?;
+            self.check_aliases(&Guard::default()).map_err(|error| error.to_string())?;
+        }
+        Ok(())
     }
 
-    /// The subcharts, under each name that their values and templates have.
-    fn named_subcharts(&self) -> impl Iterator<Item = (&str, &Self)> {
-        self.subcharts.iter().flat_map(|chart| {
-            let entries = list(&self.about, "/dependencies")
-                .iter()
-                .filter(|dependency| dependency["name"] == chart.name());
-            entries
-                .filter_map(|dependency| dependency["alias"].as_str())
-                .chain([chart.name()])
-                .map(move |name| (name, chart))
+    /// Replaces the placeholders of enabled dependencies, at any depth. `prefixes` point to this
+    /// chart's part of `values`, one for each name under which the chart is enabled.
+    fn pull_enabled<'s>(
+        &'s mut self,
+        prefixes: Vec<String>,
+        values: &'s Value,
+        guard: &'s Guard,
+        options: &'s LoadOptions,
+    ) -> BoxFuture<'s, Result<(), String>> {
+        Box::pin(async move {
+            for subchart in &mut self.subcharts {
+                let enabled = enabled_prefixes(subchart.name(), &self.metadata, &prefixes, values);
+                if enabled.is_empty() {
+                    continue;
+                }
+                match subchart.pending.clone() {
+                    Some(source) => *subchart = Self::load_boxed(&source, guard, options).await?,
+                    None => subchart.pull_enabled(enabled, values, guard, options).await?,
+                }
+            }
+            Ok(())
         })
     }
 
-    /// A file by its path below the chart, as Helm names it: where it is, and its text.
+    /// Fails if aliases multiply the subcharts beyond the guard's limit. Helm renders a subchart
+    /// once for each of its aliases.
+    fn check_aliases(&self, parent_guard: &Guard) -> io::Result<()> {
+        let guard = parent_guard
+            .follow(std::ptr::from_ref(self))
+            .map_err(|refused| guard_error(&self.display_path.join("Chart.yaml"), refused))?;
+        for (_, subchart) in self.named_subcharts() {
+            subchart.check_aliases(&guard)?;
+        }
+        Ok(())
+    }
+}
+
+/// Access to the files. A prefix is the JSON pointer to a subchart's part of the values, such as
+/// `/redis`. It is empty for the chart itself.
+impl Chart {
+    pub(super) fn name(&self) -> &str {
+        self.metadata["name"].as_str().unwrap_or("release-name")
+    }
+
+    /// Returns the names of the dependencies that have not been pulled.
+    pub(super) fn pending(&self) -> Vec<&str> {
+        let mut names: Vec<&str> = self.subcharts.iter().flat_map(Self::pending).collect();
+        if self.pending.is_some() {
+            names.push(self.name());
+        }
+        names
+    }
+
+    /// Returns each subchart under each of its aliases, and then under its own name.
+    fn named_subcharts(&self) -> Vec<(&str, &Self)> {
+        let mut named = Vec::new();
+        for subchart in &self.subcharts {
+            for dependency in list(&self.metadata, "/dependencies") {
+                if dependency["name"] == subchart.name()
+                    && let Some(alias) = dependency["alias"].as_str()
+                {
+                    named.push((alias, subchart));
+                }
+            }
+            named.push((subchart.name(), subchart));
+        }
+        named
+    }
+
+    /// Returns the location and the text of a file. `name` is its path within the chart, as Helm
+    /// writes it.
     pub(super) fn file(&self, name: &Path) -> Option<(Place, String)> {
         if let Some(content) = self.files.get(name) {
-            return Some((
-                Place::of_file(files::normal(&self.shown.join(name))),
-                String::from_utf8_lossy(content).into_owned(),
-            ));
+            let place = Place::of_file(files::normal(&self.display_path.join(name)));
+            return Some((place, String::from_utf8_lossy(content).into_owned()));
         }
-        let below = name.strip_prefix("charts").ok()?;
+
+        let in_charts = name.strip_prefix("charts").ok()?;
         self.named_subcharts()
-            .find_map(|(subchart, chart)| chart.file(below.strip_prefix(subchart).ok()?))
+            .into_iter()
+            .find_map(|(alias, subchart)| subchart.file(in_charts.strip_prefix(alias).ok()?))
     }
 
-    /// A template by the name that reports have for it: each pointer below which its values are,
-    /// with its text.
-    pub(super) fn template_at(&self, shown: &Path) -> Vec<(String, String)> {
-        let own = shown.strip_prefix(&self.shown).ok().and_then(|name| self.files.get(name));
-        let below = self.named_subcharts().flat_map(|(name, chart)| {
-            chart
-                .template_at(shown)
-                .into_iter()
-                .map(move |(prefix, text)| (format!("/{name}{prefix}"), text))
-        });
-        below
-            .chain(
-                own.map(|content| (String::new(), String::from_utf8_lossy(content).into_owned())),
-            )
-            .collect()
-    }
-
-    /// The texts of its templates and of those of its subcharts.
-    pub(super) fn templates(&self) -> Vec<&str> {
-        let own = self
-            .files
-            .iter()
-            .filter(|(name, _)| name.starts_with("templates"))
-            .filter_map(|(_, text)| str::from_utf8(text).ok());
-        own.chain(self.subcharts.iter().flat_map(Self::templates)).collect()
-    }
-
-    /// Its `values.schema.json` and those of its subcharts, each with the pointer below which it
-    /// applies.
-    pub(super) fn schemas(&self) -> Vec<(String, Value)> {
-        let own = self
-            .files
-            .get(Path::new("values.schema.json"))
-            .and_then(|content| serde_json::from_slice(content).ok());
-        let below = self.named_subcharts().flat_map(|(name, chart)| {
-            chart
-                .schemas()
-                .into_iter()
-                .map(move |(prefix, schema)| (format!("/{name}{prefix}"), schema))
-        });
-        own.map(|schema| (String::new(), schema)).into_iter().chain(below).collect()
-    }
-
-    /// Its folder, unless it is an archive.
-    pub(super) fn folder(&self) -> Option<&Path> {
-        self.path.as_deref().filter(|path| !path.is_file())
-    }
-
-    /// Its `Chart.yaml`.
-    pub(super) fn place(&self) -> Place {
-        Place::of_file(files::normal(&self.shown.join("Chart.yaml")))
-    }
-
+    /// Like [`Self::file`], but a missing file is an error.
     pub(super) fn required_file(&self, name: &Path) -> Result<(Place, String), String> {
         self.file(&files::normal(name))
             .ok_or_else(|| format!("the chart {} has no file {}", self.name(), name.display()))
     }
 
-    fn values(&self, name: &Path) -> Result<Object, String> {
+    fn parse_file(&self, name: &Path) -> Result<Object, String> {
         let (place, text) = self.required_file(name)?;
         values::parse(&text, &place)
     }
 
+    /// Finds a template by its path in reports. Returns a prefix and the template's text for each
+    /// name under which its chart is used.
+    pub(super) fn template_at(&self, display_path: &Path) -> Vec<(String, String)> {
+        let mut templates = Vec::new();
+        for (name, subchart) in self.named_subcharts() {
+            for (prefix, text) in subchart.template_at(display_path) {
+                templates.push((format!("/{name}{prefix}"), text));
+            }
+        }
+
+        if let Ok(name) = display_path.strip_prefix(&self.display_path)
+            && let Some(content) = self.files.get(name)
+        {
+            templates.push((String::new(), String::from_utf8_lossy(content).into_owned()));
+        }
+        templates
+    }
+
+    /// Returns the texts of the templates of the chart and of its subcharts.
+    pub(super) fn templates(&self) -> Vec<&str> {
+        let own = self
+            .files
+            .iter()
+            .filter(|(name, _)| name.starts_with("templates"))
+            .filter_map(|(_, content)| str::from_utf8(content).ok());
+        own.chain(self.subcharts.iter().flat_map(Self::templates)).collect()
+    }
+
+    /// Returns the `values.schema.json` of the chart and of its subcharts, each with its prefix.
+    pub(super) fn schemas(&self) -> Vec<(String, Value)> {
+        let mut schemas = Vec::new();
+        if let Some(content) = self.files.get(Path::new("values.schema.json"))
+            && let Ok(schema) = serde_json::from_slice::<Value>(content)
+        {
+            schemas.push((String::new(), schema));
+        }
+
+        for (name, subchart) in self.named_subcharts() {
+            for (prefix, schema) in subchart.schemas() {
+                schemas.push((format!("/{name}{prefix}"), schema));
+            }
+        }
+        schemas
+    }
+
+    /// Returns the chart's folder. `None` for an archive, or a subchart within its parent.
+    pub(super) fn folder(&self) -> Option<&Path> {
+        self.path.as_deref().filter(|path| !path.is_file())
+    }
+
+    /// Returns the location of `Chart.yaml`.
+    pub(super) fn place(&self) -> Place {
+        Place::of_file(files::normal(&self.display_path.join("Chart.yaml")))
+    }
+
+    /// Hides the chart's own `values.yaml`, also from Helm.
     pub(super) fn drop_defaults(&mut self) {
         self.is_without_defaults = self.files.remove(Path::new("values.yaml")).is_some();
     }
 
-    /// The default values, those of subcharts first, each with the pointer below which they apply.
+    /// Returns the documents with default values, each with its prefix. Those of subcharts come
+    /// first.
     pub(super) fn defaults(&self) -> Vec<(String, Object)> {
-        let below = self.named_subcharts().flat_map(|(name, chart)| {
-            chart
-                .defaults()
-                .into_iter()
-                .map(move |(prefix, values)| (format!("/{name}{prefix}"), values))
-        });
-        below.chain(self.own_defaults().into_iter().map(|values| (String::new(), values))).collect()
+        let mut defaults = Vec::new();
+        for (name, subchart) in self.named_subcharts() {
+            for (prefix, document) in subchart.defaults() {
+                defaults.push((format!("/{name}{prefix}"), document));
+            }
+        }
+        for document in self.own_defaults() {
+            defaults.push((String::new(), document));
+        }
+        defaults
     }
 
-    /// The documents of `values.yaml`. Helm reports an invalid one.
+    /// Returns the documents of `values.yaml`. An invalid file gives none, because Helm reports it.
     fn own_defaults(&self) -> Vec<Object> {
-        self.file(Path::new("values.yaml"))
-            .and_then(|(place, text)| values::documents(&text, &place).ok())
-            .unwrap_or_default()
+        let Some((place, text)) = self.file(Path::new("values.yaml")) else { return Vec::new() };
+        values::documents(&text, &place).unwrap_or_default()
     }
 
-    /// Where the second document of its `values.yaml`, or of a subchart's, begins.
+    /// Returns the default values with `given` merged over them.
+    pub(super) fn with_defaults(&self, given: &Value) -> Value {
+        let mut merged = json!({});
+        for (prefix, defaults) in self.defaults() {
+            if defaults.json.is_object() {
+                values::merge(&mut merged, &values::overlay(&[(prefix, defaults.json)]));
+            }
+        }
+        values::merge(&mut merged, given);
+        merged
+    }
+
+    /// Returns the location of the second YAML document in each `values.yaml` that has one, also in
+    /// those of subcharts.
     pub(super) fn second_documents(&self) -> Vec<Place> {
-        let has_separator =
-            self.files.get(Path::new("values.yaml")).is_some_and(|content| has_separator(content));
-        let own = has_separator.then(|| self.own_defaults().into_iter().nth(1)).flatten();
-        self.subcharts
-            .iter()
-            .flat_map(Self::second_documents)
-            .chain(own.map(|document| document.place))
-            .collect()
+        let mut places: Vec<Place> =
+            self.subcharts.iter().flat_map(Self::second_documents).collect();
+        if let Some(content) = self.files.get(Path::new("values.yaml"))
+            && has_separator(content)
+            && let Some(second) = self.own_defaults().into_iter().nth(1)
+        {
+            places.push(second.place);
+        }
+        places
     }
 
-    /// Whether the default of a value is a boolean. Templates take any text for true.
+    /// Whether the default of the value at a pointer is a boolean. Templates take any text for
+    /// true.
     pub(super) fn has_switch(&self, at: &str) -> bool {
         self.defaults().iter().any(|(prefix, values)| {
-            at.strip_prefix(prefix).and_then(|at| values.at(at)).is_some_and(Value::is_boolean)
+            let default = at.strip_prefix(prefix).and_then(|in_chart| values.at(in_chart));
+            default.is_some_and(Value::is_boolean)
         })
     }
 
-    /// Whether one of its files, or of a subchart's, has one of these words.
+    /// Whether a file of the chart or of a subchart contains one of the words.
     pub(super) fn mentions(&self, words: &[&str]) -> bool {
-        let has_one = |content: &Vec<u8>| {
-            words.iter().any(|word| String::from_utf8_lossy(content).contains(word))
-        };
-        self.files.values().any(has_one) || self.subcharts.iter().any(|chart| chart.mentions(words))
-    }
-
-    /// The path for Helm. A chart that must differ from its folder or archive is laid out in
-    /// `scratch`.
-    pub(super) fn lay_out(&self, scratch: &Path, revision: Revision<'_>) -> io::Result<PathBuf> {
-        let template = revision.template();
-        if let Some(own) =
-            self.path.as_ref().filter(|_| template.is_none() && self.is_as_stored(revision))
-        {
-            return absolute(own);
+        for content in self.files.values() {
+            let text = String::from_utf8_lossy(content);
+            if words.iter().any(|word| text.contains(word)) {
+                return true;
+            }
         }
+        self.subcharts.iter().any(|subchart| subchart.mentions(words))
+    }
+}
+
+/// Writing the chart for Helm.
+impl Chart {
+    /// Returns the path to pass to Helm. If the chart must differ from its folder or archive, that
+    /// is a copy in `scratch`.
+    pub(super) fn lay_out(&self, scratch: &Path, revision: Revision<'_>) -> io::Result<PathBuf> {
+        let extra_template = revision.template();
+        if let Some(path) = &self.path
+            && extra_template.is_none()
+            && self.is_as_stored(revision)
+        {
+            return absolute(path);
+        }
+
         let copy = scratch.join("chart");
         self.copy_to(&copy, revision)?;
-        template.iter().try_for_each(|(name, text)| write(&copy.join(name), text.as_bytes()))?;
+        if let Some((name, text)) = extra_template {
+            write(&copy.join(name), text.as_bytes())?;
+        }
         Ok(copy)
     }
 
+    /// Whether Helm can use the chart as it is on disk.
     fn is_as_stored(&self, revision: Revision<'_>) -> bool {
-        !self.is_without_defaults
-            && self.pending.is_none()
-            && self.files.iter().all(|(name, content)| rewritten(name, content, revision).is_none())
-            && self
-                .subcharts
-                .iter()
-                .all(|chart| chart.path.is_none() && chart.is_as_stored(revision))
+        if self.is_without_defaults || self.pending.is_some() {
+            return false;
+        }
+        if self.files.iter().any(|(name, content)| rewritten(name, content, revision).is_some()) {
+            return false;
+        }
+        // A subchart with a path of its own is not within this chart on disk.
+        self.subcharts.iter().all(|chart| chart.path.is_none() && chart.is_as_stored(revision))
     }
 
-    /// Writes the files that were read, and links the others.
     fn copy_to(&self, copy: &Path, revision: Revision<'_>) -> io::Result<()> {
         fs::create_dir_all(copy.join("charts"))?;
-        for (name, content) in &self.files {
-            if !name.components().all(|part| matches!(part, Component::Normal(_))) {
-                return Err(io::Error::other(format!(
-                    "{} of {} is outside the chart",
-                    name.display(),
-                    self.shown.display()
-                )));
-            }
-            write(
-                &copy.join(name),
-                rewritten(name, content, revision).as_ref().map_or(content, String::as_bytes),
-            )?;
-        }
-        if let Some(own) = self.folder().map(absolute).transpose()? {
-            for entry in fs::read_dir(&own)? {
-                let name = entry?.file_name();
-                if !copy.join(&name).exists()
-                    && [".git", "templates", "values.yaml"].iter().all(|left_out| name != *left_out)
-                {
-                    symlink(own.join(&name), copy.join(name))?;
+        self.write_loaded_files(copy, revision)?;
+        self.link_other_files(copy)?;
+
+        for (index, subchart) in self.subcharts.iter().enumerate() {
+            let folder = copy.join("charts").join(subchart.folder_name_in_copy(index));
+            match &subchart.path {
+                Some(archive) if archive.is_file() && subchart.is_as_stored(revision) => {
+                    symlink(absolute(archive)?, folder.with_extension("tgz"))?;
                 }
-            }
-        }
-        for (index, chart) in self.subcharts.iter().enumerate() {
-            // `.helmignore` may name the folder of a subchart.
-            let folder = chart.shown.file_name().filter(|_| {
-                chart.path.is_none()
-                    && chart.pending.is_none()
-                    && chart.shown.extension().is_none_or(|end| end != "tgz")
-            });
-            let folder = copy.join("charts").join(
-                folder.map_or_else(|| format!("dependency-{index}").into(), ToOwned::to_owned),
-            );
-            match chart.path.as_ref().filter(|path| path.is_file() && chart.is_as_stored(revision))
-            {
-                Some(archive) => symlink(absolute(archive)?, folder.with_extension("tgz"))?,
-                None => chart.copy_to(&folder, revision)?,
+                _ => subchart.copy_to(&folder, revision)?,
             }
         }
         Ok(())
     }
+
+    fn write_loaded_files(&self, copy: &Path, revision: Revision<'_>) -> io::Result<()> {
+        for (name, content) in &self.files {
+            let stays_inside = name.components().all(|part| matches!(part, Component::Normal(_)));
+            if !stays_inside {
+                return Err(io::Error::other(format!(
+                    "{} of {} is outside the chart",
+                    name.display(),
+                    self.display_path.display()
+                )));
+            }
+
+            match rewritten(name, content, revision) {
+                Some(text) => write(&copy.join(name), text.as_bytes())?,
+                None => write(&copy.join(name), content)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Links the entries of the chart's folder that were not loaded into `copy`.
+    fn link_other_files(&self, copy: &Path) -> io::Result<()> {
+        let Some(folder) = self.folder() else { return Ok(()) };
+        let folder = absolute(folder)?;
+        for entry in fs::read_dir(&folder)? {
+            let name = entry?.file_name();
+            let is_left_out =
+                [".git", "templates", "values.yaml"].iter().any(|left_out| name == *left_out);
+            if !is_left_out && !copy.join(&name).exists() {
+                symlink(folder.join(&name), copy.join(name))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the name for this subchart in the `charts/` of a copy. A folder within its parent
+    /// keeps its name, because `.helmignore` may list it.
+    fn folder_name_in_copy(&self, index: usize) -> PathBuf {
+        let is_within_parent = self.path.is_none() && self.pending.is_none();
+        match self.display_path.file_name() {
+            Some(name) if is_within_parent && !has_archive_name(&self.display_path) => name.into(),
+            _ => format!("dependency-{index}").into(),
+        }
+    }
+}
+
+/// Returns the folder of a chart, and the folders that it depends on at any depth.
+pub(super) fn folders(chart: &Path, root: &Root) -> Vec<PathBuf> {
+    let guard = Guard::default();
+    let mut visited = Vec::new();
+    let mut to_visit = vec![files::normal(chart)];
+    while let Some(folder) = to_visit.pop() {
+        if guard.is_first_visit(root.real(&folder))
+            && let Ok(metadata) = values::read(&folder.join("Chart.yaml"), root)
+        {
+            to_visit.extend(local_dependencies(&folder, &metadata.json));
+        }
+        visited.push(folder);
+    }
+    visited
+}
+
+/// Returns the folders of the `file://` dependencies in a `Chart.yaml`.
+fn local_dependencies(chart: &Path, metadata: &Value) -> Vec<PathBuf> {
+    list(metadata, "/dependencies")
+        .iter()
+        .filter_map(|dependency| text(dependency, "/repository").strip_prefix("file://"))
+        .map(|folder| files::normal(&chart.join(folder)))
+        .collect()
+}
+
+/// Returns the remote chart for a dependency, in the version that `Chart.lock` has for it.
+fn remote_dependency(dependency: &Value, lock: &Value) -> Remote {
+    let name = text(dependency, "/name");
+    let repository = text(dependency, "/repository");
+    let mut remote = Remote {
+        repository: repository.trim_start_matches('@').trim_start_matches("alias:").into(),
+        name: name.into(),
+        version: text(dependency, "/version").into(),
+        ..Remote::default()
+    };
+
+    // An exact version wins, because the lock may be older.
+    if !remote.is_pinned()
+        && let Some(locked) = list(lock, "/dependencies").iter().find(|entry| entry["name"] == name)
+    {
+        remote.version = text(locked, "/version").into();
+    }
+    remote
+}
+
+/// Returns the pointers to a subchart's values, one for each name under which it is enabled.
+/// `parent_metadata` is its parent's `Chart.yaml`, and `parent_prefixes` are its parent's pointers.
+fn enabled_prefixes(
+    subchart_name: &str,
+    parent_metadata: &Value,
+    parent_prefixes: &[String],
+    values: &Value,
+) -> Vec<String> {
+    let mut enabled = Vec::new();
+    for dependency in list(parent_metadata, "/dependencies") {
+        if dependency["name"] != subchart_name {
+            continue;
+        }
+        let name = dependency["alias"].as_str().unwrap_or(subchart_name);
+        for prefix in parent_prefixes {
+            if !is_disabled(dependency, prefix, values) {
+                enabled.push(pointer::join(prefix, name));
+            }
+        }
+    }
+    enabled
+}
+
+/// Whether the values disable a dependency through its `condition` or its `tags`. `prefix` points
+/// to the values of its parent.
+fn is_disabled(dependency: &Value, prefix: &str, values: &Value) -> bool {
+    let name = dependency["alias"].as_str().unwrap_or(text(dependency, "/name"));
+    let conditions = text(dependency, "/condition").split(',').map(str::trim);
+    for key in conditions.filter(|key| !key.is_empty()) {
+        let at = values::pointer_of(key);
+        let global = if key.starts_with("global.") { pointer::get(values, &at) } else { None };
+        let value = global.or_else(|| pointer::get(values, &format!("{prefix}{at}")));
+        match value.and_then(Value::as_bool) {
+            Some(is_enabled) => return !is_enabled,
+            // The dependency's own defaults may have this key.
+            None if key.split('.').next() == Some(name) => return false,
+            None => {}
+        }
+    }
+
+    let tags: Vec<bool> = list(dependency, "/tags")
+        .iter()
+        .filter_map(|tag| values["tags"][text(tag, "")].as_bool())
+        .collect();
+    !tags.is_empty() && !tags.contains(&true)
+}
+
+/// Reads the files of a chart's archive. `name` is the archive's path in errors.
+fn unpack(name: &Path, packed: impl io::Read, guard: &Guard) -> io::Result<ChartFiles> {
+    let decompressed = GzDecoder::new(packed).take(Cost::Content.limit() as u64);
+    let mut archive = tar::Archive::new(decompressed);
+
+    let mut files = ChartFiles::new();
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        spend_file_size(guard, name, entry.size())?;
+        let mut content = Vec::new();
+        entry.read_to_end(&mut content)?;
+        if entry.header().entry_type().is_file() {
+            // The archive has the chart in one top folder.
+            files.insert(entry.path()?.iter().skip(1).collect(), content);
+        }
+    }
+    Ok(files)
+}
+
+/// Reads the files of a chart's folder that describe the chart, or hold templates and values.
+fn read_folder(chart: &Path, guard: &Guard, root: &Root) -> io::Result<ChartFiles> {
+    let mut files = ChartFiles::new();
+    let mut to_visit = vec![(PathBuf::new(), guard.clone())];
+    while let Some((folder, guard)) = to_visit.pop() {
+        for entry in fs::read_dir(Path::new(".").join(chart).join(&folder).under(root))? {
+            let name = folder.join(entry?.file_name());
+            let path = chart.join(&name);
+            let on_disk = path.under(root);
+            let is_in_needed_folder = name.starts_with("templates") || name.starts_with("charts");
+            let is_needed = is_in_needed_folder
+                || files::is_manifest_name(&name)
+                || name == Path::new("Chart.lock");
+
+            if on_disk.is_dir() && is_in_needed_folder {
+                let followed = guard.follow(root.real(&path));
+                to_visit.push((name, followed.map_err(|refused| guard_error(&path, refused))?));
+            } else if on_disk.is_file() && is_needed {
+                spend_file_size(&guard, &path, on_disk.metadata()?.len())?;
+                files.insert(name, fs::read(on_disk)?);
+            }
+        }
+    }
+    Ok(files)
+}
+
+/// Counts the size of a file against the guard's limit, before the file is read. Even an empty file
+/// counts as much as its header in an archive.
+fn spend_file_size(guard: &Guard, file: &Path, size: u64) -> io::Result<()> {
+    let bytes = usize::try_from(size.max(TAR_HEADER_BYTES)).unwrap_or(usize::MAX);
+    guard.spend(Cost::Content, bytes).map_err(|refused| guard_error(file, refused))
+}
+
+fn guard_error(path: &Path, refused: Refused) -> io::Error {
+    io::Error::other(refused.at(Place::of_file(path)))
+}
+
+/// Returns the text that Helm must see instead of a file's content, or `None` if the file can stay.
+/// Only templates and `values.yaml` change, and the documents of `values.yaml` are merged into one.
+fn rewritten(name: &Path, content: &[u8], revision: Revision<'_>) -> Option<String> {
+    let is_values = name == Path::new("values.yaml");
+    if !is_values && !name.starts_with("templates") {
+        return None;
+    }
+    let text = str::from_utf8(content).ok()?;
+
+    if is_values
+        && has_separator(content)
+        && let Ok(documents) = values::documents(text, &Place::default())
+        && let Some(merged) = values::merged(&documents)
+    {
+        return Some(revision.rewrite(&merged).unwrap_or(merged));
+    }
+    revision.rewrite(text)
+}
+
+/// Whether YAML may have several documents. This check saves parsing a large file.
+fn has_separator(content: &[u8]) -> bool {
+    const SEPARATOR: &[u8] = b"\n---";
+    content.windows(SEPARATOR.len()).any(|bytes| bytes == SEPARATOR)
+}
+
+fn has_archive_name(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "tgz")
 }
 
 fn absolute(path: &Path) -> io::Result<PathBuf> {
     std::path::absolute(Path::new(".").join(path))
 }
 
-fn rewritten(name: &Path, content: &[u8], revision: Revision<'_>) -> Option<String> {
-    let is_values = name == Path::new("values.yaml");
-    let text =
-        str::from_utf8(content).ok().filter(|_| is_values || name.starts_with("templates"))?;
-    let merged = (is_values && has_separator(content))
-        .then(|| values::merged(&values::documents(text, &Place::default()).ok()?))
-        .flatten();
-    revision.rewrite(merged.as_deref().unwrap_or(text)).or(merged)
-}
-
-/// Whether YAML may have several documents. It saves parsing a large file.
-fn has_separator(content: &[u8]) -> bool {
-    content.windows(4).any(|bytes| bytes == b"\n---")
-}
-
+/// Writes a file, and creates its folder if necessary.
 fn write(file: &Path, content: &[u8]) -> io::Result<()> {
     fs::create_dir_all(file.with_file_name(""))?;
     fs::write(file, content)

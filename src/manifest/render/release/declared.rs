@@ -1,4 +1,7 @@
-//! Releases that files declare, before anything is fetched or rendered.
+//! Describes the releases that files declare, before anything is fetched or rendered.
+//!
+//! A declaration is a Flux HelmRelease or Kustomization, a source of an Argo CD Application, or a
+//! release of a helmfile or a kustomization. It installs a chart or a folder of manifests.
 
 use super::{
     Folder, Owner, Release, SOURCE_IGNORE, Source, argo, flux, helmfile, repository,
@@ -17,6 +20,7 @@ use crate::{
         render::helm,
     },
 };
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::{
     collections::BTreeSet,
@@ -28,9 +32,6 @@ use std::{
 const POLICIES: [&str; 5] =
     ["NetworkPolicy", "LimitRange", "ResourceQuota", "PodDisruptionBudget", "StorageClass"];
 
-pub(crate) fn is_policy(object: &Object) -> bool {
-    POLICIES.contains(&object.kind()) || object.is_plugin_policy()
-}
 /// Fields of Flux that only say when it applies objects, and what it does if that fails.
 const SCHEDULING: [&str; 11] = [
     "interval",
@@ -46,23 +47,33 @@ const SCHEDULING: [&str; 11] = [
     "test",
 ];
 
+/// The fields that may name a declaration's chart or folder. The first that it has counts.
+const CHART_FIELDS: [&str; 5] = ["/chart/spec/chart", "/chartRef/name", "/chart", "/path", "/name"];
+
+/// Whether an object acts on every Redis of its namespace or cluster.
+pub(crate) fn is_policy(object: &Object) -> bool {
+    POLICIES.contains(&object.kind()) || object.is_plugin_policy()
+}
+
+/// A release as a file declares it.
 #[derive(Debug)]
 pub(in crate::manifest) struct Declared {
-    /// `HelmRelease`.
+    /// The kind of the declaration, such as `HelmRelease`.
     pub(in crate::manifest) kind: String,
     pub(in crate::manifest) name: String,
     /// The line that names its chart.
     pub(in crate::manifest) place: Place,
-    /// Its name, chart or values mention a Redis.
+    /// Whether its name, chart or values mention a Redis.
     pub(in crate::manifest) suggests_redis: bool,
     pub(super) owner: Owner,
     /// The folders of the repository that it names.
     pub(super) folders: Vec<PathBuf>,
-    /// What the declaration says, as JSON.
+    /// The declaration as JSON, without the [`SCHEDULING`] fields.
     written: String,
-    /// The files of the objects that it refers to, and the values files of one that cannot be read.
+    /// The files of the objects that it refers to. If `installs` is an error, also its values
+    /// files.
     pub(super) referred: Vec<PathBuf>,
-    /// What it installs, or why that cannot be worked out.
+    /// The chart or folder that it installs, or the reason why that cannot be worked out.
     pub(in crate::manifest) installs: Result<Installs, String>,
     pub(super) root: Root,
 }
@@ -73,71 +84,81 @@ pub(in crate::manifest) enum Installs {
     Manifests(Folder),
 }
 
-/// A declared release, as far as it is known before it is rendered.
+/// The summary of a declared release, as far as it is known before it is rendered.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Listed {
     pub(crate) name: String,
-    /// `HelmRelease redis`.
+    /// Its kind and name, such as `HelmRelease redis`.
     pub(crate) subject: String,
     pub(crate) owner: Owner,
     pub(crate) file: Arc<PathBuf>,
-    /// The declaration, as JSON.
+    /// The declaration as JSON.
     pub(crate) written: String,
-    /// Covers all that it is made from, except for the content of `folders` and `files`.
+    /// A hash of all its inputs, except for the content of `folders` and `files`.
     pub(crate) fingerprint: String,
-    /// Its charts or manifests.
+    /// The folders of its charts or manifests.
     pub(crate) folders: Vec<PathBuf>,
-    /// Its values, and the files that say what Flux ignores.
+    /// Its values files, and the files that say what Flux ignores.
     pub(in crate::manifest) files: Vec<PathBuf>,
+    /// Whether it installs a folder of manifests.
     pub(crate) is_folder: bool,
     pub(crate) suggests_redis: bool,
 }
 
-/// The releases among these objects and in these helmfiles. `leads_to_redis` reads the folder of a
-/// release that cannot be rendered.
+/// Reads a folder, and returns whether it leads to a Redis.
+pub(in crate::manifest) type LeadsToRedis = fn(&Path, &LoadOptions) -> bool;
+
+/// Returns the releases that `objects` and `helmfiles` declare.
+///
+/// `outer_objects` are those of the sets that lead here, to which a Flux Kustomization may refer.
+/// `leads_to_redis` is asked about the folders of a release that cannot be rendered.
 pub(in crate::manifest) fn declarations(
-    above: &[Object],
+    outer_objects: &[Object],
     objects: &[Object],
     helmfiles: &[PathBuf],
     leads_to_redis: LeadsToRedis,
     options: &LoadOptions,
 ) -> Vec<Declared> {
-    let of_object = |object: &Object| match (object.group(), object.kind()) {
-        ("helm.toolkit.fluxcd.io", "HelmRelease") => vec![flux::read(object, objects, options)],
+    let mut releases = Vec::new();
+    for object in objects {
+        releases.extend(declared_by(object, objects, outer_objects, options));
+    }
+    for file in helmfiles {
+        releases.extend(helmfile::read(file, &options.trust));
+    }
+
+    for declared in &mut releases {
+        if declared.installs.is_err() && !declared.suggests_redis {
+            declared.suggests_redis =
+                declared.folders.iter().any(|folder| leads_to_redis(folder, options));
+        }
+    }
+    releases
+}
+
+/// Returns the releases that one object of `set` declares.
+fn declared_by(
+    object: &Object,
+    set: &[Object],
+    outer_objects: &[Object],
+    options: &LoadOptions,
+) -> Vec<Declared> {
+    match (object.group(), object.kind()) {
+        ("helm.toolkit.fluxcd.io", "HelmRelease") => vec![flux::read(object, set, options)],
         ("kustomize.toolkit.fluxcd.io", "Kustomization") => {
-            flux::read_kustomization(object, &[objects, above], options).into_iter().collect()
+            flux::read_kustomization(object, &[set, outer_objects], options).into_iter().collect()
         }
         ("argoproj.io", "Application") => argo::read(object, &options.trust),
         ("argoproj.io", kind @ "ApplicationSet") | ("helm.cattle.io", kind @ "HelmChart") => {
-            vec![Declared::new(
-                kind,
-                object.name(),
-                object,
-                "/spec",
-                Err(format!("this kind is not rendered here; {RENDER_IT}")),
-                &options.trust,
-            )]
+            let installs = Err(format!("this kind is not rendered here; {RENDER_IT}"));
+            vec![Declared::new(kind, object.name(), object, "/spec", installs, &options.trust)]
         }
         _ => Vec::new(),
-    };
-    let mut all: Vec<Declared> = objects
-        .iter()
-        .flat_map(of_object)
-        .chain(helmfiles.iter().flat_map(|file| helmfile::read(file, &options.trust)))
-        .collect();
-    for declared in
-        all.iter_mut().filter(|declared| declared.installs.is_err() && !declared.suggests_redis)
-    {
-        declared.suggests_redis =
-            declared.folders.iter().any(|folder| leads_to_redis(folder, options));
     }
-    all
 }
 
-pub(in crate::manifest) type LeadsToRedis = fn(&Path, &LoadOptions) -> bool;
-
 impl Declared {
-    /// `at` is the part of the object that declares it.
+    /// `at` points to the part of `object` that declares the release.
     pub(super) fn new(
         kind: &str,
         name: &str,
@@ -146,63 +167,56 @@ impl Declared {
         installs: Result<Installs, String>,
         trust: &Trust,
     ) -> Self {
-        let mut part = object.at(at).cloned().unwrap_or_default();
-        part.as_object_mut()
-            .into_iter()
-            .for_each(|fields| fields.retain(|field, _| !SCHEDULING.contains(&field.as_str())));
-        part.sort_all_objects();
-        let fields = ["/chart/spec/chart", "/chartRef/name", "/chart", "/path", "/name"]
-            .map(|field| format!("{at}{field}"));
-        let chart = fields.iter().find(|field| object.str_at(field).is_some());
-        // A chart in a Helm repository has a name, which is no path. Argo CD uses `chart` only for
-        // those.
-        let is_name = json::text(&part, "/chart/spec/sourceRef/kind") == "HelmRepository"
-            || json::has(&part, "/chart")
-                && ["/repoURL", "/repo"].iter().any(|field| json::has(&part, field));
-        let folders = chart
-            .into_iter()
-            .filter(|field| !is_name && !field.ends_with("/name"))
-            .cloned()
-            .chain([format!("{at}/template/spec/source/path")]);
-        let folders = folders
-            .filter_map(|field| {
-                repository::path(&object.place.file, object.str_at(&field)?, trust.root())
-            })
-            .filter(|path| {
-                trust.is_inside(path) && !argo::means_another_root(&part, path, trust.root())
-            });
-        let is_remote_redis = matches!(&installs, Ok(Installs::Chart(Release { source: Source::Remote(remote), .. })) if mentions_redis(&remote.name));
+        let mut spec = object.at(at).cloned().unwrap_or_default();
+        if let Some(fields) = spec.as_object_mut() {
+            fields.retain(|field, _| !SCHEDULING.contains(&field.as_str()));
+        }
+        spec.sort_all_objects();
+
+        let chart_at = CHART_FIELDS
+            .iter()
+            .map(|field| format!("{at}{field}"))
+            .find(|field| object.str_at(field).is_some());
+        let chart_at = chart_at.as_deref();
+        let chart_mentions_redis =
+            chart_at.is_some_and(|field| mentions_redis(json::text(&object.json, field)));
+        let suggests_redis = mentions_redis(name)
+            || chart_mentions_redis
+            || installs.as_ref().is_ok_and(is_remote_redis_chart)
+            || !below_redis(&spec).is_empty();
+
+        let owner = Owner::of(kind, name, object, installs.as_ref().ok(), trust.root());
+        let folders = named_folders(object, at, chart_at, &spec, trust);
+        let referred = if installs.is_ok() {
+            Vec::new()
+        } else {
+            guess_values_files(&object.place.file, &spec, trust)
+        };
         Self {
             kind: kind.into(),
             name: name.into(),
-            place: object.place_of(chart.map_or(at, String::as_str)),
-            suggests_redis: mentions_redis(name)
-                || is_remote_redis
-                || chart.is_some_and(|field| mentions_redis(json::text(&object.json, field)))
-                || !below_redis(&part).is_empty(),
-            owner: Owner::of(kind, name, object, installs.as_ref().ok(), trust.root()),
-            folders: folders.collect(),
-            written: part.to_string(),
-            referred: if installs.is_ok() {
-                Vec::new()
-            } else {
-                values_files(&object.place.file, &part, trust)
-            },
+            place: object.place_of(chart_at.unwrap_or(at)),
+            suggests_redis,
+            owner,
+            folders,
+            written: spec.to_string(),
+            referred,
             installs,
             root: trust.root().clone(),
         }
     }
 
-    /// `HelmRelease redis`.
+    /// Returns the kind and name for reports, such as `HelmRelease redis`.
     pub(in crate::manifest) fn subject(&self) -> String {
         format!("{} {}", self.kind, self.name)
     }
 
+    /// Returns the folder of manifests that the release installs, if it installs one.
     pub(in crate::manifest) fn folder(&self) -> Option<&Folder> {
         if let Ok(Installs::Manifests(folder)) = &self.installs { Some(folder) } else { None }
     }
 
-    /// The charts, values files and folders of the tree that it installs.
+    /// Returns the charts, values files and folders of the working tree that the release installs.
     pub(in crate::manifest) fn paths(&self) -> Vec<PathBuf> {
         match &self.installs {
             Ok(Installs::Chart(release)) => release.paths(&self.root).collect(),
@@ -213,136 +227,198 @@ impl Declared {
         }
     }
 
-    /// The files and folders that its chart and values are made from. A folder of manifests is a
-    /// set of its own.
+    /// Returns the files and folders that the chart and its values are made from. A folder of
+    /// manifests is not among them, because it is a set of its own.
     pub(in crate::manifest) fn sources(&self) -> BTreeSet<PathBuf> {
-        let paths =
-            if matches!(self.installs, Ok(Installs::Chart(_))) { self.paths() } else { Vec::new() };
-        let paths = paths.into_iter().flat_map(|path| {
-            if path.join("Chart.yaml").under(&self.root).is_file() {
-                helm::chart_files(&path, &self.root)
-            } else {
-                vec![path]
+        let mut sources = Vec::new();
+        if matches!(self.installs, Ok(Installs::Chart(_))) {
+            for path in self.paths() {
+                if self.is_file(&path.join("Chart.yaml")) {
+                    sources.extend(helm::chart_files(&path, &self.root));
+                } else {
+                    sources.push(path);
+                }
             }
-        });
-        paths.chain(self.referred.iter().cloned()).map(|path| files::normal(&path)).collect()
+        }
+        sources.iter().chain(&self.referred).map(|path| files::normal(path)).collect()
     }
 
-    /// The files of the objects that it refers to.
+    /// Returns the files of the objects that the release refers to, and the files among its paths.
     pub(in crate::manifest) fn referred_files(&self) -> impl Iterator<Item = PathBuf> {
-        self.referred
-            .iter()
-            .cloned()
-            .chain(self.paths())
-            .filter(|path| path.under(&self.root).is_file())
+        self.referred.iter().cloned().chain(self.paths()).filter(|path| self.is_file(path))
     }
 
+    /// Summarizes the release. `set` has the objects beside its declaration.
     pub(in crate::manifest) fn listed(&self, set: &[Object]) -> Listed {
-        let paths: Vec<PathBuf> = match &self.installs {
-            // Values that stand in an object count by the fingerprint.
+        let is_folder = self.folder().is_some();
+        let mut files = Vec::new();
+        let mut folders = Vec::new();
+        for path in self.listed_paths() {
+            if !is_folder && self.is_file(&path) {
+                files.push(path);
+            } else {
+                folders.push(path);
+            }
+        }
+        files.extend(self.referred.iter().filter(|path| path.ends_with(SOURCE_IGNORE)).cloned());
+
+        Listed {
+            name: self.name.clone(),
+            subject: self.subject(),
+            owner: self.owner.clone(),
+            file: self.place.file.clone(),
+            written: self.written.clone(),
+            fingerprint: self.fingerprint(set),
+            folders,
+            files,
+            is_folder,
+            suggests_redis: self.suggests_redis,
+        }
+    }
+
+    /// Returns the files and folders for the summary of the release.
+    fn listed_paths(&self) -> Vec<PathBuf> {
+        match &self.installs {
             Ok(Installs::Chart(release)) => {
-                let values = release
-                    .values
-                    .iter()
-                    .filter(|values| !matches!(values, Values::Inline(_)))
-                    .cloned()
-                    .collect();
-                Release { values, ..Release::of(release.source.clone()) }
-                    .paths(&self.root)
-                    .collect()
+                // The fingerprint covers the values that are written within an object.
+                let mut values = release.values.clone();
+                values.retain(|values| !matches!(values, Values::Inline(_)));
+                let without_inline = Release { values, ..Release::of(release.source.clone()) };
+                without_inline.paths(&self.root).collect()
             }
             Ok(Installs::Manifests(_)) => self.paths(),
             // A pattern may name a folder of applications, which are deployments of their own.
             Err(_) => self
                 .referred
                 .iter()
-                .filter(|path| {
-                    **path != *self.place.file
-                        && (path.under(&self.root).is_file() || self.suggests_redis)
-                })
+                .filter(|path| **path != *self.place.file)
+                .filter(|path| self.suggests_redis || self.is_file(path))
                 .cloned()
                 .collect(),
-        };
-        let is_folder = self.folder().is_some();
-        let (mut files, folders): (Vec<_>, _) =
-            paths.into_iter().partition(|path| path.under(&self.root).is_file() && !is_folder);
-        files.extend(self.referred.iter().filter(|path| path.ends_with(SOURCE_IGNORE)).cloned());
-        let (name, file, written) =
-            (self.name.clone(), self.place.file.clone(), self.written.clone());
-        let (subject, fingerprint, suggests_redis) =
-            (self.subject(), self.fingerprint(set), self.suggests_redis);
-        Listed {
-            name,
-            subject,
-            owner: self.owner.clone(),
-            file,
-            written,
-            fingerprint,
-            folders,
-            files,
-            is_folder,
-            suggests_redis,
         }
     }
 
-    /// A hash of the declaration, its values, and the objects of its set that act on what it
-    /// installs.
+    /// Returns a hash of the declaration, its values, and the objects of its set that act on the
+    /// installed objects.
     pub(in crate::manifest) fn fingerprint(&self, set: &[Object]) -> String {
         let mut text = self.written.clone();
-        let mut hash = Sha256::new();
         match &self.installs {
-            Ok(Installs::Chart(release)) => {
-                text.push_str(&format!(
-                    "{:?}",
-                    (&release.name, &release.namespace, &release.source)
-                ));
-                for values in &release.values {
-                    match values {
-                        Values::Inline(object) => {
-                            let mut json = object.json.clone();
-                            json.sort_all_objects();
-                            text.push_str(&json.to_string());
-                        }
-                        Values::File(file) => {
-                            text.push_str(&String::from_utf8_lossy(
-                                &meaning(&file.under(&self.root)).unwrap_or_default(),
-                            ));
-                        }
-                        Values::OfChart(_) => {}
-                    }
-                }
-                text.extend(release.set.iter().map(|set| set.text.as_str()));
-            }
+            Ok(Installs::Chart(release)) => text.push_str(&release_text(release, &self.root)),
             Ok(Installs::Manifests(folder)) => text.push_str(&folder.identity()),
             Err(_) => {}
         }
-        let is_named = |object: &Object| {
-            ["Secret", "ConfigMap", "PersistentVolumeClaim"].contains(&object.kind())
-                && text.contains(object.name())
-        };
-        let acting = set
-            .iter()
-            .filter(|object| is_named(object) || self.suggests_redis && is_policy(object));
-        acting.for_each(|object| hash.update(object.hash()));
+
+        let mut hash = Sha256::new();
+        for object in set {
+            let is_named = ["Secret", "ConfigMap", "PersistentVolumeClaim"]
+                .contains(&object.kind())
+                && text.contains(object.name());
+            if is_named || (self.suggests_redis && is_policy(object)) {
+                hash.update(object.hash());
+            }
+        }
         format!("{:x}", hash.chain_update(text).chain_update(&self.owner.cluster).finalize())
+    }
+
+    fn is_file(&self, path: &Path) -> bool {
+        path.under(&self.root).is_file()
     }
 }
 
-/// The values files that a declaration seems to name. For a pattern, its folder.
-fn values_files(from: &Path, declaration: &serde_json::Value, trust: &Trust) -> Vec<PathBuf> {
+/// Returns a release's name, namespace, chart and values as one text for its fingerprint.
+fn release_text(release: &Release, root: &Root) -> String {
+    let mut text = format!("{:?}", (&release.name, &release.namespace, &release.source));
+    for values in &release.values {
+        match values {
+            Values::Inline(object) => {
+                let mut json = object.json.clone();
+                json.sort_all_objects();
+                text.push_str(&json.to_string());
+            }
+            Values::File(file) => {
+                let content = meaning(&file.under(root)).unwrap_or_default();
+                text.push_str(&String::from_utf8_lossy(&content));
+            }
+            Values::OfChart(_) => {}
+        }
+    }
+    text.extend(release.set.iter().map(|set| set.text.as_str()));
+    text
+}
+
+fn is_remote_redis_chart(installs: &Installs) -> bool {
+    match installs {
+        Installs::Chart(Release { source: Source::Remote(remote), .. }) => {
+            mentions_redis(&remote.name)
+        }
+        _ => false,
+    }
+}
+
+/// Returns the folders of the repository that a declaration names.
+///
+/// `at` points to the declaration, `spec` is its content, and `chart_at` points to the field that
+/// names its chart or folder.
+fn named_folders(
+    object: &Object,
+    at: &str,
+    chart_at: Option<&str>,
+    spec: &Value,
+    trust: &Trust,
+) -> Vec<PathBuf> {
+    let mut path_fields = Vec::new();
+    if let Some(field) = chart_at
+        && !field.ends_with("/name")
+        && !has_chart_in_helm_repository(spec)
+    {
+        path_fields.push(field.to_owned());
+    }
+    // An ApplicationSet has its path here.
+    path_fields.push(format!("{at}/template/spec/source/path"));
+
+    let root = trust.root();
+    path_fields
+        .iter()
+        .filter_map(|field| repository::path(&object.place.file, object.str_at(field)?, root))
+        .filter(|path| trust.is_inside(path) && !argo::means_another_root(spec, path, root))
+        .collect()
+}
+
+/// Whether a declaration's chart is in a Helm repository, where it has a name and not a path. Argo
+/// CD uses `chart` only for such charts.
+fn has_chart_in_helm_repository(spec: &Value) -> bool {
+    if json::text(spec, "/chart/spec/sourceRef/kind") == "HelmRepository" {
+        return true;
+    }
+    json::has(spec, "/chart") && (json::has(spec, "/repoURL") || json::has(spec, "/repo"))
+}
+
+/// Returns the values files that a declaration in the file `from` seems to name. For a pattern, its
+/// folder is returned.
+fn guess_values_files(from: &Path, declaration: &Value, trust: &Trust) -> Vec<PathBuf> {
     let mut texts = Vec::new();
     json::every_text(declaration, &mut texts);
-    let words = texts.iter().flat_map(|text| text.split([' ', '\n', '"', '\'', '[', ']', ',']));
-    let names = words
-        .filter(|word| [".yaml", ".yml", "/{{"].iter().any(|part| word.contains(part)))
-        .filter_map(|word| {
-            let name = if word.starts_with('$') { word.split_once('/')?.1 } else { word };
-            name.find(['{', '*'])
-                .map_or(Some(name), |pattern| Some(name[..pattern].rsplit_once('/')?.0))
-        });
-    let names = names.filter(|name| !name.trim_matches(['.', '/']).is_empty());
-    names
+
+    texts
+        .iter()
+        .flat_map(|text| text.split([' ', '\n', '"', '\'', '[', ']', ',']))
+        .filter_map(values_path_in)
+        .filter(|name| !name.trim_matches(['.', '/']).is_empty())
         .filter_map(|name| repository::path(from, name, trust.root()))
         .filter(|path| trust.is_inside(path))
         .collect()
+}
+
+/// Returns the path in a word that looks like a values file, or the folder in a pattern for such
+/// files.
+fn values_path_in(word: &str) -> Option<&str> {
+    if ![".yaml", ".yml", "/{{"].iter().any(|part| word.contains(part)) {
+        return None;
+    }
+
+    // Argo CD writes `$reference/path` for a file of another source.
+    let path = if word.starts_with('$') { word.split_once('/')?.1 } else { word };
+    let Some(pattern_start) = path.find(['{', '*']) else { return Some(path) };
+    let (folder, _) = path[..pattern_start].rsplit_once('/')?;
+    Some(folder)
 }

@@ -1,4 +1,4 @@
-//! Lets Helm pull charts with the user's logins, and keeps them by version.
+//! Pulls remote charts with Helm, which has the user's logins, and caches them by version.
 
 use super::Remote;
 use crate::{
@@ -19,131 +19,179 @@ use std::{
     sync::LazyLock,
 };
 
-/// The entries of `helm repo list`. Helm fails if there are none.
+/// The entries of `helm repo list`. That command fails if there are none, so an error gives an
+/// empty list.
 static REPOSITORIES: LazyLock<Vec<Value>> = LazyLock::new(|| {
     let output = Command::new("helm").args(["repo", "list", "--output", "json"]).output();
     output.ok().and_then(|output| serde_json::from_slice(&output.stdout).ok()).unwrap_or_default()
 });
 
+/// Whether `helm repo list` has a repository with this name.
 pub(super) fn knows(repository: &str) -> bool {
     REPOSITORIES.iter().any(|known| known["name"] == repository)
 }
 
-/// Runs Helm, and returns its output or its error.
+/// Runs Helm, and returns its output or its error message.
 pub(super) async fn helm(arguments: &[OsString], trust: &Trust) -> Result<String, String> {
     let helm = which::which("helm").map_err(|_| {
         format!("`helm` is not on the PATH: install it with {}", crate::base::remedy::HELM)
     })?;
-    Ok(program::run(&helm, arguments, trust).await.map_err(|error| error.to_string())??.text)
+    let result = program::run(&helm, arguments, trust).await.map_err(|error| error.to_string())?;
+    result.map(|output| output.text)
 }
 
 impl Remote {
-    /// The archive of the chart. Only a range of versions, or none, makes a request for a cached
-    /// chart.
-    pub(super) async fn fetch(
-        &self,
-        LoadOptions { charts: options, trust }: &LoadOptions,
-    ) -> Result<PathBuf, String> {
-        let mut repository = self.repository.trim_end_matches('/');
-        if !repository.contains("://") {
-            let known = REPOSITORIES.iter().find(|known| known["name"] == repository);
-            let unknown = || {
-                format!("Helm has no repository {repository}; run `helm repo add {repository} URL`")
-            };
-            repository = text(known.ok_or_else(unknown)?, "/url").trim_end_matches('/');
-        }
-        let chart = format!(
-            "the chart {} from {}",
-            [&*self.name, &self.version].join(" ").trim_end(),
-            without_login(repository)
-        );
-        if !trust.admits_reference(repository) {
+    /// Returns the path of the chart's archive in the cache, after pulling it if necessary. A
+    /// cached chart is only pulled again if its version is a range or is not given.
+    pub(super) async fn fetch(&self, options: &LoadOptions) -> Result<PathBuf, String> {
+        let LoadOptions { charts, trust } = options;
+        let url = self.repository_url()?;
+        let chart = self.describe(url);
+        if !trust.admits_reference(url) {
             return Err(trust.refuse(&format!(
                 "{chart} was not pulled, because the base does not use that repository"
             )));
         }
+
         let cache =
-            options.cache.clone().ok_or("there is no folder for charts; set XDG_CACHE_HOME")?;
-        let archive = cache.join(format!(
-            "{:x}.tgz",
-            Sha256::digest(format!("{repository} {} {}", self.name, self.version))
-        ));
-        if archive.is_file() && (options.offline || self.is_pinned()) {
+            charts.cache.as_deref().ok_or("there is no folder for charts; set XDG_CACHE_HOME")?;
+        let digest = Sha256::digest(format!("{url} {} {}", self.name, self.version));
+        let archive = cache.join(format!("{digest:x}.tgz"));
+        if archive.is_file() && (charts.offline || self.is_pinned()) {
             return Ok(archive);
-        } else if options.offline {
+        }
+        if charts.offline {
             return Err(format!(
                 "{chart} is not in the cache, and registries.offline is set; run once without it"
             ));
         }
+
         let unwritable = |error: io::Error| {
             format!("the chart cache {} cannot be written: {error}", cache.display())
         };
-        let scratch = fs::create_dir_all(&cache)
-            .and_then(|()| tempfile::tempdir_in(&cache))
-            .map_err(unwritable)?;
-        hosts::ask_with_helm(repository, self.pull(repository, scratch.path(), trust))
+        fs::create_dir_all(cache).map_err(unwritable)?;
+        let scratch = tempfile::tempdir_in(cache).map_err(unwritable)?;
+        hosts::ask_with_helm(url, self.pull(url, scratch.path(), trust))
             .await
-            .map_err(|failure| match failure {
-                Failure::OutOfReach(reason) => format!("Helm cannot pull {chart}: {reason}"),
-                Failure::Refused(words) => {
-                    let words = Redactor::default()
-                        .quoted(&words.replace(repository, &without_login(repository)));
-                    format!(
-                        "Helm cannot pull {chart}: {words}; check the address, the version and \
-                         your login"
-                    )
-                }
-            })?;
-        let mut entries =
-            fs::read_dir(scratch.path()).map_err(unwritable)?.flatten().map(|entry| entry.path());
+            .map_err(|failure| pull_error(failure, &chart, url))?;
+
+        let entries = fs::read_dir(scratch.path()).map_err(unwritable)?;
         let pulled = entries
+            .flatten()
+            .map(|entry| entry.path())
             .find(|path| path.is_file())
             .ok_or_else(|| format!("Helm wrote no archive for {chart}"))?;
         fs::rename(pulled, &archive).map_err(unwritable)?;
         Ok(archive)
     }
 
-    pub(super) fn is_pinned(&self) -> bool {
-        let numbers =
-            self.version.trim_start_matches('v').split(['-', '+']).next().unwrap_or_default();
-        let is_exact = numbers.split('.').map(|number| number.parse::<u64>().is_ok()).eq([true; 3])
-            && !self.version.contains(' ');
-        is_exact || self.name.contains([':', '@'])
+    /// Returns the URL of the chart's repository. A name is looked up in `helm repo list`.
+    fn repository_url(&self) -> Result<&str, String> {
+        let repository = self.repository.trim_end_matches('/');
+        if repository.contains("://") {
+            return Ok(repository);
+        }
+        match REPOSITORIES.iter().find(|known| known["name"] == repository) {
+            Some(known) => Ok(text(known, "/url").trim_end_matches('/')),
+            None => Err(format!(
+                "Helm has no repository {repository}; run `helm repo add {repository} URL`"
+            )),
+        }
     }
 
-    async fn pull(&self, repository: &str, folder: &Path, trust: &Trust) -> Result<(), String> {
-        let flag = |name: &str, path: &Path| OsString::from_iter([name.as_ref(), path.as_os_str()]);
-        // The user's copies of the indexes stay as they are.
-        let index = flag("--repository-cache=", &folder.join("index"));
-        let mut arguments = vec!["pull".into(), flag("--destination=", folder), index.clone()];
-        arguments.extend(
-            (!self.version.is_empty() && !self.name.contains([':', '@']))
-                .then(|| format!("--version={}", self.version).into()),
-        );
-        // Helm has the login under the repository's name.
-        let known = REPOSITORIES
+    /// Names the chart for messages: `the chart NAME VERSION from URL`.
+    fn describe(&self, url: &str) -> String {
+        let name_and_version = [&*self.name, &self.version].join(" ");
+        format!("the chart {} from {}", name_and_version.trim_end(), without_login(url))
+    }
+
+    /// Whether the chart has an exact version, a tag or a digest, and not a range of versions.
+    pub(super) fn is_pinned(&self) -> bool {
+        is_exact_version(&self.version) || self.has_tag_or_digest()
+    }
+
+    fn has_tag_or_digest(&self) -> bool {
+        self.name.contains([':', '@'])
+    }
+
+    /// Runs `helm pull`, which writes the chart's archive into `folder`.
+    async fn pull(&self, url: &str, folder: &Path, trust: &Trust) -> Result<(), String> {
+        // With an index cache of our own, the user's copies of the indexes stay as they are.
+        let index_flag = path_flag("--repository-cache=", &folder.join("index"));
+        let mut arguments: Vec<OsString> =
+            vec!["pull".into(), path_flag("--destination=", folder), index_flag.clone()];
+        if !self.version.is_empty() && !self.has_tag_or_digest() {
+            arguments.push(format!("--version={}", self.version).into());
+        }
+
+        // Helm keeps the login under the repository's name.
+        let known_name = REPOSITORIES
             .iter()
-            .find(|known| text(known, "/url").trim_end_matches('/') == repository);
-        let chart = if let Some(host) = repository.strip_prefix("oci://") {
-            let is_loopback = ["localhost", "127.0.0.1"]
-                .contains(&host.split([':', '/']).next().unwrap_or_default());
-            arguments.extend((self.plain_http || is_loopback).then(|| "--plain-http".into()));
-            format!("{repository}/{}", self.name)
-        } else if Path::new(&self.name).extension().is_some_and(|extension| extension == "tgz") {
-            format!("{repository}/{}", self.name)
-        } else if let Some(name) = known.map(|known| text(known, "/name")) {
-            helm(&["repo".into(), "update".into(), index, name.into()], trust).await?;
+            .find(|known| text(known, "/url").trim_end_matches('/') == url)
+            .map(|known| text(known, "/name"));
+        let is_archive = Path::new(&self.name).extension().is_some_and(|end| end == "tgz");
+        let chart = if let Some(registry) = url.strip_prefix("oci://") {
+            if self.plain_http || is_loopback(registry) {
+                arguments.push("--plain-http".into());
+            }
+            format!("{url}/{}", self.name)
+        } else if is_archive {
+            format!("{url}/{}", self.name)
+        } else if let Some(name) = known_name {
+            helm(&["repo".into(), "update".into(), index_flag, name.into()], trust).await?;
             format!("{name}/{}", self.name)
         } else {
-            arguments.push(format!("--repo={repository}").into());
+            arguments.push(format!("--repo={url}").into());
             self.name.clone()
         };
-        helm(&[arguments, vec!["--".into(), chart.into()]].concat(), trust).await.map(drop)
+
+        arguments.push("--".into());
+        arguments.push(chart.into());
+        helm(&arguments, trust).await?;
+        Ok(())
     }
 }
 
+/// Whether a version is like `1.2.3` or `v1.2.3-rc.1`.
+fn is_exact_version(version: &str) -> bool {
+    let core = version.trim_start_matches('v').split(['-', '+']).next().unwrap_or_default();
+    let numbers: Vec<&str> = core.split('.').collect();
+    numbers.len() == 3
+        && numbers.iter().all(|number| number.parse::<u64>().is_ok())
+        && !version.contains(' ')
+}
+
+/// Whether `HOST[:PORT][/PATH]` names this machine.
+fn is_loopback(registry: &str) -> bool {
+    let host = registry.split([':', '/']).next().unwrap_or_default();
+    ["localhost", "127.0.0.1"].contains(&host)
+}
+
+fn path_flag(flag: &str, path: &Path) -> OsString {
+    let mut argument = OsString::from(flag);
+    argument.push(path);
+    argument
+}
+
+/// Returns the message for a failed pull, without the login that `url` may have.
+fn pull_error(failure: Failure, chart: &str, url: &str) -> String {
+    match failure {
+        Failure::OutOfReach(reason) => format!("Helm cannot pull {chart}: {reason}"),
+        Failure::Refused(message) => {
+            let message = Redactor::default().quoted(&message.replace(url, &without_login(url)));
+            format!(
+                "Helm cannot pull {chart}: {message}; check the address, the version and your login"
+            )
+        }
+    }
+}
+
+/// Removes `user:password@` from a URL.
 fn without_login(url: &str) -> String {
-    let parts =
-        url.split_once("://").and_then(|(scheme, rest)| Some((scheme, rest.rsplit_once('@')?.1)));
-    parts.map_or_else(|| url.to_owned(), |(scheme, rest)| format!("{scheme}://{rest}"))
+    if let Some((scheme, rest)) = url.split_once("://")
+        && let Some((_, address)) = rest.rsplit_once('@')
+    {
+        return format!("{scheme}://{address}");
+    }
+    url.to_owned()
 }

@@ -1,4 +1,7 @@
-//! Reads a Flux `HelmRelease` or `Kustomization`.
+//! Reads a Flux `HelmRelease` or `Kustomization`, and works out the chart or the folder that it
+//! installs.
+//!
+//! The errors here are messages that say why a declaration cannot be rendered.
 
 use super::{
     Declared, Folder, Installs, Release, Remote, Source, Tool, repository, source_ignore,
@@ -12,7 +15,7 @@ use crate::{
         trust::Trust,
     },
     manifest::{
-        LoadOptions, Object,
+        LoadOptions, Object, Place,
         object::{
             files, json,
             json::{list, text},
@@ -24,263 +27,290 @@ use crate::{
 use serde_json::Value;
 use std::{collections::BTreeSet, path::PathBuf};
 
-struct Reader<'o> {
-    release: &'o Object,
-    set: &'o [Object],
-    referred: Vec<PathBuf>,
-    options: &'o LoadOptions,
-}
-
-pub(super) fn read(release: &Object, set: &[Object], options: &LoadOptions) -> Declared {
-    let mut reader = Reader { release, set, referred: Vec::new(), options };
+/// Reads a `HelmRelease`. The objects that it refers to are searched in `set`, and then in the
+/// repository.
+pub(super) fn read(helm_release: &Object, set: &[Object], options: &LoadOptions) -> Declared {
+    let mut reader = HelmReleaseReader { helm_release, set, referred: Vec::new(), options };
     let installs = reader.release().map(Installs::Chart);
-    let mut declared =
-        Declared::new(release.kind(), release.name(), release, "/spec", installs, &options.trust);
+
+    let mut declared = declare(helm_release, installs, &options.trust);
     declared.referred.append(&mut reader.referred);
     declared
 }
 
-/// `sets` are searched for what it refers to, before the repository. `None` for a part of one, as
-/// in a patch.
+/// Reads a Flux `Kustomization`. The objects that it refers to are searched in `sets`, and then in
+/// the repository. `None` if the object is only a part of a Kustomization, as in a patch.
 pub(super) fn read_kustomization(
-    own: &Object,
+    kustomization: &Object,
     sets: &[&[Object]],
     options: &LoadOptions,
 ) -> Option<Declared> {
-    own.at("/spec/path").or(own.at("/spec/sourceRef"))?;
-    let mut referred = Vec::new();
-    let mut find = |reference: &Value| {
-        let namespace = reference["namespace"].as_str().unwrap_or(own.namespace());
-        let found = repository::object(
-            sets,
-            own,
-            text(reference, "/kind"),
-            namespace,
-            text(reference, "/name"),
-            options,
-        )?;
-        let places = found.iter().flat_map(|object| object.places.values().chain([&object.place]));
-        referred.extend(places.map(|place| place.file.to_path_buf()).collect::<BTreeSet<_>>());
-        Ok(found)
-    };
-    let path = path_in_tree(own, &options.trust);
-    let installs = path
-        .clone()
-        .and_then(|path| folder(own, path, &options.trust, &mut find))
-        .map(Installs::Manifests);
-    let mut declared =
-        Declared::new(own.kind(), own.name(), own, "/spec", installs, &options.trust);
-    let plain = path.iter().filter(|path| files::kustomization_in(path, options.root()).is_none());
-    declared
-        .referred
-        .extend(plain.flat_map(|path| source_ignore::files_above(path, options.root())));
-    declared.folders = path.into_iter().collect();
-    declared.referred.append(&mut referred);
-    declared.suggests_redis |= ["patches", "images"]
-        .iter()
-        .any(|field| mentions_redis(&own.json["spec"][field].to_string()));
+    if kustomization.at("/spec/path").is_none() && kustomization.at("/spec/sourceRef").is_none() {
+        return None;
+    }
+
+    let mut reader = FluxKustomizationReader { kustomization, sets, referred: Vec::new(), options };
+    let path = reader.path_in_tree();
+    let installs = path.clone().and_then(|path| reader.folder(path)).map(Installs::Manifests);
+    let mut declared = declare(kustomization, installs, &options.trust);
+
+    declared.folders.clear();
+    if let Ok(path) = path {
+        if files::kustomization_in(&path, options.root()).is_none() {
+            declared.referred.extend(source_ignore::files_above(&path, options.root()));
+        }
+        declared.folders.push(path);
+    }
+    declared.referred.append(&mut reader.referred);
+
+    let spec = &kustomization.json["spec"];
+    declared.suggests_redis |=
+        ["patches", "images"].iter().any(|field| mentions_redis(&spec[field].to_string()));
     Some(declared)
 }
 
-fn path_in_tree(own: &Object, trust: &Trust) -> Result<PathBuf, String> {
-    let name = text(&own.json, "/spec/path");
-    if own.str_at("/spec/sourceRef/kind") == Some("ExternalArtifact") {
-        return Err(format!(
-            "its source is an ExternalArtifact, which is not assembled here; {RENDER_IT}"
-        ));
-    }
-    // Every source has a root. `flux bootstrap` calls this repository `flux-system`.
-    let is_meant = |path: &PathBuf| {
-        !name.trim_matches(['.', '/']).is_empty()
-            || own.str_at("/spec/sourceRef/name") == Some("flux-system")
-            || files::kustomization_in(path, trust.root()).is_some()
-    };
-    let path = repository::path(&own.place.file, name, trust.root()).filter(is_meant);
-    values::admitted(
-        path.ok_or_else(|| {
-            format!(
-                "its path `{name}` is not in this repository; correct it, or test it where it is"
-            )
-        })?,
-        trust,
-    )
+fn declare(object: &Object, installs: Result<Installs, String>, trust: &Trust) -> Declared {
+    Declared::new(object.kind(), object.name(), object, "/spec", installs, trust)
 }
 
-fn folder(
-    own: &Object,
-    path: PathBuf,
-    trust: &Trust,
-    find: &mut impl FnMut(&Value) -> Result<Option<Object>, String>,
-) -> Result<Folder, String> {
-    let (spec, mut variables) = (&own.json["spec"], Variables::default());
-    // Each of several clusters may have a source of this name. They are then taken to follow a
-    // branch.
-    if spec["sourceRef"]["kind"] == "GitRepository"
-        && let Ok(Some(git)) = find(&spec["sourceRef"])
-    {
-        check_revision(&git)?;
-    }
-    for reference in list(spec, "/postBuild/substituteFrom") {
-        match find(reference) {
-            Ok(Some(source)) => variables.add_source(&source),
-            Ok(None) if reference["optional"] == true => {}
-            Ok(None) => variables.add_unreadable_source(missing(reference)),
-            Err(reason) => variables.add_unreadable_source(reason),
+/// Finds the object that a reference in `from` names. Its namespace defaults to that of `from`.
+fn find_referred(
+    reference: &Value,
+    from: &Object,
+    sets: &[&[Object]],
+    options: &LoadOptions,
+) -> Result<Option<Object>, String> {
+    let kind = text(reference, "/kind");
+    let namespace = reference["namespace"].as_str().unwrap_or(from.namespace());
+    let name = text(reference, "/name");
+    repository::object(sets, from, kind, namespace, name, options)
+}
+
+struct FluxKustomizationReader<'o> {
+    kustomization: &'o Object,
+    sets: &'o [&'o [Object]],
+    /// The files of the referred objects that were found so far.
+    referred: Vec<PathBuf>,
+    options: &'o LoadOptions,
+}
+
+impl FluxKustomizationReader<'_> {
+    /// Returns the folder of the working tree that `spec.path` names.
+    fn path_in_tree(&self) -> Result<PathBuf, String> {
+        let kustomization = self.kustomization;
+        let trust = &self.options.trust;
+        if kustomization.str_at("/spec/sourceRef/kind") == Some("ExternalArtifact") {
+            return Err(format!(
+                "its source is an ExternalArtifact, which is not assembled here; {RENDER_IT}"
+            ));
         }
+
+        // Every source has a root, so that path may well mean another repository. `flux bootstrap`
+        // calls this repository `flux-system`.
+        let name = text(&kustomization.json, "/spec/path");
+        let is_root = name.trim_matches(['.', '/']).is_empty();
+        let is_bootstrapped = kustomization.str_at("/spec/sourceRef/name") == Some("flux-system");
+        let may_be_another_root = is_root && !is_bootstrapped;
+
+        if let Some(path) = repository::path(&kustomization.place.file, name, trust.root())
+            && (!may_be_another_root || files::kustomization_in(&path, trust.root()).is_some())
+        {
+            return values::admitted(path, trust);
+        }
+        Err(format!(
+            "its path `{name}` is not in this repository; correct it, or test it where it is"
+        ))
     }
-    variables.is_always_used = spec["postBuild"]["substituteStrategy"] == "Always";
-    json::map(spec, "/postBuild/substitute")
-        .iter()
-        .for_each(|(name, value)| variables.set(name, value));
-    let namespace = spec["targetNamespace"].as_str().map(str::to_owned);
-    let mut folder = Folder {
-        path,
-        namespace,
-        tool: Tool::Flux,
-        overlay: Overlay::of_flux(own, "/spec"),
-        variables,
-        trust: trust.clone(),
-    };
-    if spec["ignoreMissingComponents"] == true {
-        folder.drop_missing_components();
+
+    fn folder(&mut self, path: PathBuf) -> Result<Folder, String> {
+        let kustomization = self.kustomization;
+        let spec = &kustomization.json["spec"];
+
+        // An error of the search is ignored: each of several clusters may have a source of this
+        // name. They are then taken to follow a branch.
+        if spec["sourceRef"]["kind"] == "GitRepository"
+            && let Ok(Some(git_repository)) = self.find(&spec["sourceRef"])
+        {
+            check_revision(&git_repository)?;
+        }
+
+        let variables = self.variables(spec);
+        let mut folder = Folder {
+            path,
+            namespace: spec["targetNamespace"].as_str().map(str::to_owned),
+            tool: Tool::Flux,
+            overlay: Overlay::of_flux(kustomization, "/spec"),
+            variables,
+            trust: self.options.trust.clone(),
+        };
+        if spec["ignoreMissingComponents"] == true {
+            folder.drop_missing_components();
+        }
+        Ok(folder)
     }
-    Ok(folder)
+
+    /// Collects the variables of `postBuild`.
+    fn variables(&mut self, spec: &Value) -> Variables {
+        let mut variables = Variables::default();
+        for reference in list(spec, "/postBuild/substituteFrom") {
+            match self.find(reference) {
+                Ok(Some(source)) => variables.add_source(&source),
+                Ok(None) if reference["optional"] == true => {}
+                Ok(None) => variables.add_unreadable_source(missing_message(reference)),
+                Err(reason) => variables.add_unreadable_source(reason),
+            }
+        }
+
+        variables.is_always_used = spec["postBuild"]["substituteStrategy"] == "Always";
+        for (name, value) in json::map(spec, "/postBuild/substitute") {
+            variables.set(name, value);
+        }
+        variables
+    }
+
+    /// Finds a referred object, and records every file that one of its fields comes from.
+    fn find(&mut self, reference: &Value) -> Result<Option<Object>, String> {
+        let object = find_referred(reference, self.kustomization, self.sets, self.options)?;
+        if let Some(object) = &object {
+            let places = object.places.values().chain([&object.place]);
+            let files: BTreeSet<PathBuf> = places.map(|place| place.file.to_path_buf()).collect();
+            self.referred.extend(files);
+        }
+        Ok(object)
+    }
 }
 
-fn check_revision(git: &Object) -> Result<(), String> {
-    ["tag", "semver", "commit"]
-        .iter()
-        .try_for_each(|pin| repository::check_revision(text(&git.json["spec"]["ref"][pin], "")))
+/// Fails if a `GitRepository` is pinned to a revision that cannot be the working tree.
+fn check_revision(git_repository: &Object) -> Result<(), String> {
+    let reference = &git_repository.json["spec"]["ref"];
+    for pin in ["tag", "semver", "commit"] {
+        repository::check_revision(text(&reference[pin], ""))?;
+    }
+    Ok(())
 }
 
-impl Reader<'_> {
+struct HelmReleaseReader<'o> {
+    helm_release: &'o Object,
+    set: &'o [Object],
+    /// The files of the referred objects that were found so far.
+    referred: Vec<PathBuf>,
+    options: &'o LoadOptions,
+}
+
+impl HelmReleaseReader<'_> {
     fn release(&mut self) -> Result<Release, String> {
-        let own = self.release;
-        let mut release = match own.at("/spec/chartRef") {
+        let object = self.helm_release;
+        let mut release = match object.at("/spec/chartRef") {
             Some(reference) if reference["kind"] == "HelmChart" => {
-                let chart = self.required(reference)?;
+                let chart = self.require(reference)?;
                 self.chart(&chart.json["spec"])?
             }
             Some(reference) => {
-                Release::of(Source::Remote(of_oci_repository(&self.required(reference)?)))
+                let oci_repository = self.require(reference)?;
+                Release::of(Source::Remote(oci_chart(&oci_repository)))
             }
-            None => self.chart(&own.json["spec"]["chart"]["spec"])?,
+            None => self.chart(&object.json["spec"]["chart"]["spec"])?,
         };
-        let target = own.str_at("/spec/targetNamespace");
-        let name = target
-            .map_or_else(|| own.name().to_owned(), |target| format!("{target}-{}", own.name()));
-        release.name = Some(own.str_at("/spec/releaseName").map_or(name, str::to_owned));
-        release.namespace = target.or(own.str_at("/metadata/namespace")).map(str::to_owned);
-        for reference in list(&own.json, "/spec/valuesFrom") {
-            self.values_from(reference, &mut release)?;
+
+        let target_namespace = object.str_at("/spec/targetNamespace");
+        release.name = Some(match (object.str_at("/spec/releaseName"), target_namespace) {
+            (Some(name), _) => name.to_owned(),
+            (None, Some(namespace)) => format!("{namespace}-{}", object.name()),
+            (None, None) => object.name().to_owned(),
+        });
+        release.namespace =
+            target_namespace.or(object.str_at("/metadata/namespace")).map(str::to_owned);
+
+        for reference in list(&object.json, "/spec/valuesFrom") {
+            self.add_values_from(reference, &mut release)?;
         }
-        release.values.extend(values::inline(own, "/spec/values")?);
-        let overlays = own
+        release.values.extend(values::inline(object, "/spec/values")?);
+
+        release.post_renderers = object
             .items_at("/spec/postRenderers")
-            .map(|(at, _)| Overlay::of_flux(own, &format!("{at}/kustomize")));
-        release.post_renderers = overlays.filter(|overlay| !overlay.is_empty()).collect();
+            .map(|(at, _)| Overlay::of_flux(object, &format!("{at}/kustomize")))
+            .filter(|overlay| !overlay.is_empty())
+            .collect();
         Ok(release)
     }
 
+    /// Finds a referred object, and records its file.
     fn find(&mut self, reference: &Value) -> Result<Option<Object>, String> {
-        let namespace = reference["namespace"].as_str().unwrap_or(self.release.namespace());
-        let found = repository::object(
-            &[self.set],
-            self.release,
-            text(reference, "/kind"),
-            namespace,
-            text(reference, "/name"),
-            self.options,
-        )?;
-        self.referred.extend(found.iter().map(|object| object.place.file.to_path_buf()));
-        Ok(found)
+        let object = find_referred(reference, self.helm_release, &[self.set], self.options)?;
+        if let Some(object) = &object {
+            self.referred.push(object.place.file.to_path_buf());
+        }
+        Ok(object)
     }
 
-    fn required(&mut self, reference: &Value) -> Result<Object, String> {
-        self.find(reference)?.ok_or_else(|| missing(reference))
+    /// Like [`Self::find`], but a missing object is an error.
+    fn require(&mut self, reference: &Value) -> Result<Object, String> {
+        self.find(reference)?.ok_or_else(|| missing_message(reference))
     }
 
+    /// Reads the `spec` of a `HelmChart`, or of the `chart` in a `HelmRelease`.
     fn chart(&mut self, spec: &Value) -> Result<Release, String> {
-        let (name, reference) = (text(spec, "/chart"), &spec["sourceRef"]);
-        let files = list(spec, "/valuesFiles").iter().filter_map(Value::as_str);
-        let replaces_defaults = files.clone().next().is_some();
-        if reference["kind"] == "HelmRepository" {
-            let found = self.required(reference)?;
-            let version = spec["version"].as_str().unwrap_or_default().into();
-            let (repository, plain_http) =
-                (text(&found.json, "/spec/url").into(), found.json["spec"]["insecure"] == true);
-            let source =
-                Source::Remote(Remote { repository, name: name.into(), version, plain_http });
-            return Ok(Release {
-                values: files.map(|file| Values::OfChart(file.into())).collect(),
-                replaces_defaults,
-                ..Release::of(source)
-            });
-        } else if reference["kind"] != "GitRepository" {
-            return Err(format!(
+        let name = text(spec, "/chart");
+        let reference = &spec["sourceRef"];
+        let values_files: Vec<&str> =
+            list(spec, "/valuesFiles").iter().filter_map(Value::as_str).collect();
+        let replaces_defaults = !values_files.is_empty();
+
+        match reference["kind"].as_str() {
+            Some("HelmRepository") => {
+                let helm_repository = self.require(reference)?;
+                let remote = Remote {
+                    repository: text(&helm_repository.json, "/spec/url").into(),
+                    name: name.into(),
+                    version: spec["version"].as_str().unwrap_or_default().into(),
+                    plain_http: helm_repository.json["spec"]["insecure"] == true,
+                };
+                let values =
+                    values_files.into_iter().map(|file| Values::OfChart(file.into())).collect();
+                Ok(Release { values, replaces_defaults, ..Release::of(Source::Remote(remote)) })
+            }
+            Some("GitRepository") => {
+                if let Some(git_repository) = self.find(reference)? {
+                    check_revision(&git_repository)?;
+                }
+                let mut values = Vec::new();
+                for file in values_files {
+                    values.push(Values::File(self.path_in_tree(file)?));
+                }
+                let source = Source::Local(self.path_in_tree(name)?);
+                Ok(Release { values, replaces_defaults, ..Release::of(source) })
+            }
+            _ => Err(format!(
                 "its chart has no HelmRepository, OCIRepository or GitRepository as its source; \
                  {RENDER_IT}"
-            ));
+            )),
         }
-        self.find(reference)?.iter().try_for_each(check_revision)?;
-        let in_tree = |name: &str| {
-            let path = repository::path(&self.release.place.file, name, self.options.root());
-            values::admitted(
-                path.ok_or_else(|| {
-                    format!("{name} is not in this repository; test the chart where it is")
-                })?,
-                &self.options.trust,
-            )
-        };
-        let values = files.map(|file| in_tree(file).map(Values::File)).collect::<Result<_, _>>()?;
-        Ok(Release { values, replaces_defaults, ..Release::of(Source::Local(in_tree(name)?)) })
     }
 
-    fn values_from(&mut self, reference: &Value, release: &mut Release) -> Result<(), String> {
-        let (key, target) = (
-            reference["valuesKey"].as_str().unwrap_or("values.yaml"),
-            reference["targetPath"].as_str(),
-        );
-        let found = self.find(reference)?.and_then(|object| {
-            let at = ["/stringData", "/data"]
-                .map(|field| pointer::join(field, key))
-                .into_iter()
-                .find(|at| object.at(at).is_some())?;
-            let field = object.at(&at)?;
-            let is_encoded = object.kind() == "Secret"
-                && at.starts_with("/data")
-                && object.at("/sops").is_none();
-            let content = if is_encoded {
-                String::from_utf8(json::bytes(field)?).ok()?
-            } else {
-                field.as_str()?.to_owned()
-            };
-            Some((content, object.place_of(&at), is_encoded))
-        });
-        let found = found.filter(|(content, ..)| !content.starts_with("ENC["));
-        match (found, target) {
-            (Some((content, place, _)), Some(target)) => {
-                let (value, is_string) = target_value(&content, reference["literal"] == true);
-                release.set.push(Set {
-                    text: format!("{target}={value}"),
-                    is_string,
-                    place: Some(place),
-                });
+    /// Finds a path that is relative to the root of the repository.
+    fn path_in_tree(&self, name: &str) -> Result<PathBuf, String> {
+        let path = repository::path(&self.helm_release.place.file, name, self.options.root())
+            .ok_or_else(|| {
+                format!("{name} is not in this repository; test the chart where it is")
+            })?;
+        values::admitted(path, &self.options.trust)
+    }
+
+    /// Adds the values that one entry of `valuesFrom` gives to a release.
+    fn add_values_from(&mut self, reference: &Value, release: &mut Release) -> Result<(), String> {
+        let key = reference["valuesKey"].as_str().unwrap_or("values.yaml");
+        let target_path = reference["targetPath"].as_str();
+        let entry = self.find(reference)?.and_then(|object| ValuesEntry::read(&object, key));
+
+        match (entry, target_path) {
+            (Some(entry), Some(target_path)) => {
+                release.set.push(entry.into_set(target_path, reference["literal"] == true));
             }
-            (Some((content, place, is_encoded)), None) => {
-                let parsed = values::parse(&content, &place)?;
-                release.values.push(Values::Inline(if is_encoded {
-                    Object::made(parsed.json, place)
-                } else {
-                    parsed
-                }));
-            }
+            (Some(entry), None) => release.values.push(entry.into_values()?),
             // Any password does for a test.
-            (None, Some(target))
-                if holds(target.rsplit('.').next().unwrap_or_default(), &[Kind::Password]) =>
-            {
+            (None, Some(target_path)) if is_password_path(target_path) => {
                 release.set.push(Set {
-                    text: format!("{target}={STAND_IN_PASSWORD}"),
+                    text: format!("{target_path}={STAND_IN_PASSWORD}"),
                     is_string: true,
                     place: None,
                 });
@@ -288,41 +318,106 @@ impl Reader<'_> {
             (None, _) if reference["optional"] == true && self.find(reference)?.is_none() => {
                 release.may_get_more = true;
             }
-            (None, _) => return Err(missing(reference)),
+            (None, _) => return Err(missing_message(reference)),
         }
         Ok(())
     }
 }
 
-/// The value for a `targetPath` in the syntax of `--set`, and whether it is a text whatever it
-/// looks like.
-fn target_value(content: &str, is_literal: bool) -> (String, bool) {
-    const QUOTES: [char; 2] = ['"', '\''];
-    if is_literal {
-        let escaped = content.chars().flat_map(|letter| {
-            r"\,[]{}".contains(letter).then_some('\\').into_iter().chain([letter])
-        });
-        return (escaped.collect(), true);
-    }
-    let is_quoted =
-        QUOTES.iter().any(|quote| content.starts_with(*quote) && content.ends_with(*quote));
-    ((if is_quoted { content.trim_matches(QUOTES) } else { content }).to_owned(), is_quoted)
+/// The entry of a ConfigMap or a Secret that `valuesFrom` names.
+struct ValuesEntry {
+    content: String,
+    place: Place,
+    /// Whether the file has the content as base64.
+    is_encoded: bool,
 }
 
-fn missing(reference: &Value) -> String {
-    let (kind, name) = (text(reference, "/kind"), text(reference, "/name"));
+impl ValuesEntry {
+    /// `None` if the key is missing, or its content is not text or is encrypted with SOPS.
+    fn read(object: &Object, key: &str) -> Option<Self> {
+        let candidates = ["/stringData", "/data"].map(|field| pointer::join(field, key));
+        let at = candidates.into_iter().find(|at| object.at(at).is_some())?;
+        let value = object.at(&at)?;
+
+        let is_encoded =
+            object.kind() == "Secret" && at.starts_with("/data") && object.at("/sops").is_none();
+        let content = if is_encoded {
+            String::from_utf8(json::bytes(value)?).ok()?
+        } else {
+            value.as_str()?.to_owned()
+        };
+        if content.starts_with("ENC[") {
+            return None;
+        }
+        Some(Self { content, place: object.place_of(&at), is_encoded })
+    }
+
+    /// Parses the content as a values file.
+    fn into_values(self) -> Result<Values, String> {
+        let parsed = values::parse(&self.content, &self.place)?;
+        // Decoded values have no lines of their own in the file.
+        let object = if self.is_encoded { Object::made(parsed.json, self.place) } else { parsed };
+        Ok(Values::Inline(object))
+    }
+
+    /// Turns the content into a `--set` argument. A literal or quoted content is a string, whatever
+    /// it looks like.
+    fn into_set(self, target_path: &str, is_literal: bool) -> Set {
+        const QUOTES: [char; 2] = ['"', '\''];
+        let content = self.content;
+        let is_quoted =
+            QUOTES.iter().any(|quote| content.starts_with(*quote) && content.ends_with(*quote));
+
+        let value = if is_literal {
+            escape_for_set(&content)
+        } else if is_quoted {
+            content.trim_matches(QUOTES).to_owned()
+        } else {
+            content
+        };
+        Set {
+            text: format!("{target_path}={value}"),
+            is_string: is_literal || is_quoted,
+            place: Some(self.place),
+        }
+    }
+}
+
+/// Escapes the characters that have a meaning in the value of Helm's `--set`.
+fn escape_for_set(value: &str) -> String {
+    let mut escaped = String::new();
+    for letter in value.chars() {
+        if r"\,[]{}".contains(letter) {
+            escaped.push('\\');
+        }
+        escaped.push(letter);
+    }
+    escaped
+}
+
+/// Whether the last key of a path such as `auth.password` names a password.
+fn is_password_path(target_path: &str) -> bool {
+    let last_key = target_path.rsplit('.').next().unwrap_or_default();
+    holds(last_key, &[Kind::Password])
+}
+
+fn missing_message(reference: &Value) -> String {
+    let kind = text(reference, "/kind");
+    let name = text(reference, "/name");
     format!("it needs {kind} {name}, which is missing or encrypted; supply it by --with FILE")
 }
 
-fn of_oci_repository(repository: &Object) -> Remote {
-    let spec = &repository.json["spec"];
-    let url = spec["ref"]["digest"].as_str().map_or_else(
-        || text(spec, "/url").into(),
-        |digest| format!("{}@{digest}", text(spec, "/url")),
-    );
-    let version = spec["ref"]["semver"]
-        .as_str()
-        .or(spec["ref"]["tag"].as_str())
-        .filter(|tag| *tag != "latest");
-    Remote { plain_http: spec["insecure"] == true, ..Remote::at(&url, version.unwrap_or_default()) }
+/// Returns the chart that an `OCIRepository` names.
+fn oci_chart(oci_repository: &Object) -> Remote {
+    let spec = &oci_repository.json["spec"];
+    let url = text(spec, "/url");
+    let reference = match spec["ref"]["digest"].as_str() {
+        Some(digest) => format!("{url}@{digest}"),
+        None => url.to_owned(),
+    };
+    let version = match spec["ref"]["semver"].as_str().or(spec["ref"]["tag"].as_str()) {
+        Some("latest") | None => "",
+        Some(version) => version,
+    };
+    Remote { plain_http: spec["insecure"] == true, ..Remote::at(&reference, version) }
 }

@@ -1,9 +1,14 @@
-//! A folder that Flux or Argo CD applies: which of its files count, and what the declaration
-//! changes.
+//! Describes a folder of manifests that Flux or Argo CD applies: which of its files count, and how
+//! the declaration changes their objects.
 
 use super::{render::default_namespace, source_ignore::SourceIgnore, variables::Variables};
 use crate::{
-    base::{glob::Glob, products::mentions_redis, root::Under as _, trust::Trust},
+    base::{
+        glob::Glob,
+        products::mentions_redis,
+        root::{Root, Under as _},
+        trust::Trust,
+    },
     manifest::{
         ManifestError, Object,
         object::{
@@ -25,13 +30,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// A folder as a Flux Kustomization or an Argo CD Application declares it.
 #[derive(Clone, Debug)]
 pub(in crate::manifest) struct Folder {
     pub(in crate::manifest) path: PathBuf,
-    /// Flux moves all objects there, Argo CD those without a namespace.
+    /// The target namespace. Flux moves all objects there, Argo CD those without a namespace.
     pub(in crate::manifest) namespace: Option<String>,
     pub(in crate::manifest) tool: Tool,
+    /// The kustomize fields that the declaration adds.
     pub(in crate::manifest) overlay: Overlay,
+    /// The variables that Flux substitutes after the build.
     pub(in crate::manifest) variables: Variables,
     pub(in crate::manifest) trust: Trust,
 }
@@ -39,185 +47,242 @@ pub(in crate::manifest) struct Folder {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::manifest) enum Tool {
     Flux,
-    /// With the field `directory`, which selects the files of a plain folder.
+    /// Holds the source's field `directory`, which selects the files of a plain folder.
     ArgoCd(Value),
 }
 
 impl Folder {
-    /// Whether its objects may differ from those of the folder alone by more than their namespace.
+    /// Whether the declaration may change more of the objects than their namespace.
     pub(in crate::manifest) fn changes_objects(&self) -> bool {
         !self.overlay.is_empty() || !self.variables.is_empty()
     }
 
-    /// Whether it must be read for its declaration even if its files were read already.
+    /// Whether the folder must be read for its declaration even if its files were read already.
     pub(in crate::manifest) fn differs_from_files(&self) -> bool {
-        let names_outside = |text: &str| text.contains("../");
-        self.changes_objects()
-            || !self.overlay.0.place.file.starts_with(&self.path)
-                && (self.namespace.is_some()
-                    || self.tool == Tool::Flux && self.has_text(names_outside))
+        if self.changes_objects() {
+            return true;
+        }
+        let is_declared_within = self.overlay.0.place.file.starts_with(&self.path);
+        if is_declared_within {
+            return false;
+        }
+        if self.namespace.is_some() {
+            return true;
+        }
+        // Flux lets a kustomization read files outside its folder.
+        self.tool == Tool::Flux && self.has_text(|text| text.contains("../"))
     }
 
-    /// Equal for declarations that make the same objects of the same files.
+    /// Returns a text that is equal for declarations that make the same objects of the same files.
     pub(in crate::manifest) fn identity(&self) -> String {
-        format!(
-            "{:?}{}",
-            (&self.path, &self.namespace, &self.tool, &self.variables),
-            self.overlay.0.json
-        )
+        let fields = (&self.path, &self.namespace, &self.tool, &self.variables);
+        format!("{fields:?}{}", self.overlay.0.json)
     }
 
+    /// Returns the folders of the kustomize components that the declaration adds.
     pub(in crate::manifest) fn components(&self) -> impl Iterator<Item = PathBuf> {
         list(&self.overlay.0.json, "/components")
             .iter()
-            .map(|way| files::normal(&self.path.join(text(way, ""))))
+            .map(|entry| files::normal(&self.path.join(text(entry, ""))))
     }
 
-    /// Carries out `ignoreMissingComponents`.
+    /// Removes the components that do not exist, as `ignoreMissingComponents` asks.
     pub(super) fn drop_missing_components(&mut self) {
+        let root = self.trust.root();
         if let Some(components) = self.overlay.entries_mut("components") {
-            components
-                .retain(|way| self.path.join(text(way, "")).under(self.trust.root()).exists());
+            components.retain(|entry| self.path.join(text(entry, "")).under(root).exists());
         }
     }
 
-    /// Without a kustomization, Flux takes the YAML files at any depth, and a subfolder that has
-    /// one as a whole. It renders no chart.
+    /// Lists the kustomizations and files that the tool applies.
+    ///
+    /// If the folder has no kustomization, Flux takes the YAML files at any depth, and builds each
+    /// subfolder that has one. It renders no chart.
     pub(in crate::manifest) fn plan(&self) -> Result<Plan, ManifestError> {
         let root = self.trust.root();
         let path = Path::new(".").join(&self.path);
         if files::kustomization_in(&path, root).is_some() {
             return Ok(Plan { kustomizations: vec![path], ..Plan::default() });
-        } else if path.under(root).is_file() {
+        }
+        if path.under(root).is_file() {
             return Ok(Plan { files: vec![path], ..Plan::default() });
         }
-        let is_built = |folder: &Path| {
-            files::kustomization_in(folder, root).is_some()
-                || folder.join("Chart.yaml").under(root).is_file()
-        };
-        let filters = ["include", "exclude"].map(|field| self.filter(field));
-        let mut tree = files::walk_into(&path, root, |below, is_folder| {
-            !is_of_tools(&below.file_name().unwrap_or_default().to_string_lossy())
-                && (is_folder || self.applies(below, &filters))
-                && !below.parent().is_some_and(is_built)
+
+        let filters = FileFilters::for_tool(&self.tool);
+        let mut tree = files::walk_into(&path, root, |entry, is_folder| {
+            let is_wanted = is_folder || self.applies_file(entry, &filters);
+            is_wanted && !is_excluded_from_walk(entry, root)
         })?;
-        let is_component = |folder: &Path| matches!(Kustomization::read(folder, root), Ok(Some(own)) if own.object.kind() == "Component");
-        let mut source = SourceIgnore::default();
-        tree.kustomizations.retain(|folder| {
-            self.tool == Tool::Flux && !is_component(folder) && !source.ignores(folder, root)
-        });
-        tree.files.retain(|file| self.tool != Tool::Flux || !source.ignores(file, root));
+
+        match self.tool {
+            Tool::Flux => {
+                let mut source_ignore = SourceIgnore::default();
+                tree.kustomizations.retain(|folder| {
+                    !is_component(folder, root) && !source_ignore.ignores(folder, root)
+                });
+                tree.files.retain(|file| !source_ignore.ignores(file, root));
+            }
+            Tool::ArgoCd(_) => tree.kustomizations.clear(),
+        }
         Ok(Plan { kustomizations: tree.kustomizations, files: tree.files, ..Plan::default() })
     }
 
-    /// Argo CD's `include` or `exclude`.
-    fn filter(&self, field: &str) -> Option<Glob> {
-        let Tool::ArgoCd(directory) = &self.tool else { return None };
-        directory[field].as_str().filter(|pattern| !pattern.is_empty()).map(Glob::argo)
-    }
-
-    fn applies(&self, file: &Path, filters: &[Option<Glob>; 2]) -> bool {
+    /// Whether the tool applies a file of a folder that has no kustomization.
+    fn applies_file(&self, file: &Path, filters: &FileFilters) -> bool {
         let Tool::ArgoCd(directory) = &self.tool else {
             return file.extension().is_some_and(|end| end == "yaml" || end == "yml");
         };
         let file = files::normal(file);
-        let below = file.strip_prefix(&self.path).unwrap_or(&file).to_string_lossy();
-        let [include, exclude] =
-            filters.each_ref().map(|filter| filter.as_ref().map(|pattern| pattern.matches(&below)));
-        (directory["recurse"] == true || !below.contains('/'))
-            && include != Some(false)
-            && exclude != Some(true)
+        let relative = file.strip_prefix(&self.path).unwrap_or(&file).to_string_lossy();
+        let is_reached = directory["recurse"] == true || !relative.contains('/');
+        is_reached && filters.admit(&relative)
     }
 
-    /// The kustomization that its tool builds: the folder's own or one that lists the plan, with
-    /// the overlay. `None` without an overlay, or if the folder's own is no YAML, which kustomize
-    /// then reports.
+    /// Returns the kustomization that the tool builds, with the overlay applied. That is the
+    /// folder's own, or else a generated one that lists the plan.
+    ///
+    /// `None` without an overlay, or if the folder's own is not YAML, which kustomize then reports.
     pub(in crate::manifest) fn edited(
         &self,
         plan: &Plan,
     ) -> Result<Option<Kustomization>, ManifestError> {
+        if self.overlay.is_empty() {
+            return Ok(None);
+        }
+
+        let root = self.trust.root();
         let folder = Path::new(".").join(&self.path);
-        let mut kustomization = if self.overlay.is_empty() {
-            None
-        } else if files::kustomization_in(&folder, self.trust.root()).is_some() {
-            Kustomization::read(&folder, self.trust.root())?
+        let mut kustomization = if files::kustomization_in(&folder, root).is_some() {
+            let Some(own) = Kustomization::read(&folder, root)? else { return Ok(None) };
+            own
         } else {
-            let manifests = plan.files.iter().filter(|file| {
-                files::read_text(file, self.trust.root())
-                    .ok()
-                    .is_none_or(|text| text.contains("apiVersion"))
-            });
-            let ways: Vec<_> = manifests
-                .chain(&plan.kustomizations)
-                .map(|path| files::relative(&folder, path).display().to_string())
-                .collect();
-            Some(Kustomization {
-                folder,
-                root: self.trust.root().clone(),
-                object: Object::made(json!({ "resources": ways }), self.overlay.0.place.clone()),
-            })
+            self.generate_kustomization(folder, plan)
         };
-        if let Some(kustomization) = &mut kustomization {
-            self.overlay.edit(kustomization);
-            if let Some(namespace) = self.namespace.as_deref().filter(|_| self.tool == Tool::Flux) {
-                pointer::set(&mut kustomization.object.json, "/namespace", namespace.into());
-                kustomization
-                    .object
-                    .places
-                    .insert("/namespace".into(), self.overlay.0.place.clone());
+
+        self.overlay.edit(&mut kustomization);
+        if self.tool == Tool::Flux
+            && let Some(namespace) = self.namespace.as_deref()
+        {
+            let object = &mut kustomization.object;
+            pointer::set(&mut object.json, "/namespace", namespace.into());
+            object.places.insert("/namespace".into(), self.overlay.0.place.clone());
+        }
+        Ok(Some(kustomization))
+    }
+
+    /// Makes a kustomization whose resources are the manifests and kustomizations of a plan.
+    fn generate_kustomization(&self, folder: PathBuf, plan: &Plan) -> Kustomization {
+        let root = self.trust.root();
+        let manifests = plan.files.iter().filter(|file| may_be_manifest(file, root));
+        let resources: Vec<String> = manifests
+            .chain(&plan.kustomizations)
+            .map(|path| files::relative(&folder, path).display().to_string())
+            .collect();
+        let object = Object::made(json!({ "resources": resources }), self.overlay.0.place.clone());
+        Kustomization { folder, root: root.clone(), object }
+    }
+
+    /// Returns the files that building the folder reads. Those that cannot be read are left out,
+    /// because loading reports them.
+    pub(in crate::manifest) fn files(&self) -> BTreeSet<PathBuf> {
+        let root = self.trust.root();
+        let plan = self.plan().unwrap_or_default();
+        let components = self.components().filter(|path| self.trust.is_inside(path));
+
+        let mut paths = BTreeSet::new();
+        for folder in plan.kustomizations.into_iter().chain(components) {
+            for kustomization in Kustomization::read_all(&folder, root).unwrap_or_default() {
+                paths.extend(kustomization.references());
+                paths.insert(kustomization.object.place.file.to_path_buf());
             }
         }
-        Ok(kustomization)
+        paths.retain(|path| path.under(root).is_file());
+
+        paths.extend(plan.files.iter().map(|file| files::normal(file)));
+        paths
     }
 
-    /// The files that its build reads. What cannot be read is left out: loading reports it.
-    pub(in crate::manifest) fn files(&self) -> BTreeSet<PathBuf> {
-        let plan = self.plan().unwrap_or_default();
-        let folders = plan
-            .kustomizations
-            .into_iter()
-            .chain(self.components().filter(|path| self.trust.is_inside(path)));
-        let kustomizations = folders.flat_map(|folder| {
-            Kustomization::read_all(&folder, self.trust.root()).unwrap_or_default()
-        });
-        let named = kustomizations.flat_map(|one| {
-            one.references().into_iter().chain([one.object.place.file.to_path_buf()])
-        });
-        named
-            .filter(|path| path.under(self.trust.root()).is_file())
-            .chain(plan.files.iter().map(|file| files::normal(file)))
-            .collect()
-    }
-
-    pub(in crate::manifest) fn has_text(&self, is_it: impl Fn(&str) -> bool) -> bool {
+    /// Whether the text of one of the folder's [`Self::files`] satisfies `predicate`.
+    pub(in crate::manifest) fn has_text(&self, predicate: impl Fn(&str) -> bool) -> bool {
+        let root = self.trust.root();
         self.files()
             .iter()
-            .any(|file| files::read_text(file, self.trust.root()).is_ok_and(|text| is_it(&text)))
+            .any(|file| files::read_text(file, root).is_ok_and(|text| predicate(&text)))
     }
 
-    /// Whether building it may give a Redis. In doubt it may.
+    /// Whether building the folder may give a Redis. In doubt, the answer is yes.
     pub(in crate::manifest) fn may_lead_to_redis(&self) -> bool {
         may_lead_to_redis(&self.path, self.trust.root())
-            || self.components().any(|component| {
-                !self.trust.is_inside(&component)
-                    || may_lead_to_redis(&component, self.trust.root())
-            })
+            || self.components_may_lead_to_redis()
             || mentions_redis(&self.overlay.0.json.to_string())
-            || self
-                .variables
-                .that_name_redis()
-                .any(|name| self.has_text(|text| text.contains(name)))
+            || self.uses_redis_variable()
     }
 
-    /// Puts its objects into the namespace that its declaration has for them.
+    fn components_may_lead_to_redis(&self) -> bool {
+        self.components().any(|component| {
+            !self.trust.is_inside(&component) || may_lead_to_redis(&component, self.trust.root())
+        })
+    }
+
+    fn uses_redis_variable(&self) -> bool {
+        self.variables.that_name_redis().any(|name| self.has_text(|text| text.contains(name)))
+    }
+
+    /// Puts the folder's objects into the target namespace, if the declaration has one.
     pub(in crate::manifest) fn adopt(&self, objects: &mut [Object]) {
         let Some(namespace) = self.namespace.as_deref() else { return };
-        for object in objects.iter_mut().filter(|_| self.tool == Tool::Flux) {
-            pointer::remove(&mut object.json, "/metadata/namespace");
-            if (object.api_version(), object.kind()) == ("v1", "Namespace") {
-                pointer::set(&mut object.json, "/metadata/name", namespace.into());
+        if self.tool == Tool::Flux {
+            for object in objects.iter_mut() {
+                pointer::remove(&mut object.json, "/metadata/namespace");
+                if object.api_version() == "v1" && object.kind() == "Namespace" {
+                    pointer::set(&mut object.json, "/metadata/name", namespace.into());
+                }
             }
         }
         default_namespace(objects, namespace);
     }
+}
+
+/// Argo CD's `directory.include` and `directory.exclude`. Flux has neither.
+#[derive(Default)]
+struct FileFilters {
+    include: Option<Glob>,
+    exclude: Option<Glob>,
+}
+
+impl FileFilters {
+    fn for_tool(tool: &Tool) -> Self {
+        let Tool::ArgoCd(directory) = tool else { return Self::default() };
+        let glob = |field: &str| {
+            directory[field].as_str().filter(|pattern| !pattern.is_empty()).map(Glob::argo)
+        };
+        Self { include: glob("include"), exclude: glob("exclude") }
+    }
+
+    fn admit(&self, path: &str) -> bool {
+        let is_included = self.include.as_ref().is_none_or(|glob| glob.matches(path));
+        let is_excluded = self.exclude.as_ref().is_some_and(|glob| glob.matches(path));
+        is_included && !is_excluded
+    }
+}
+
+/// Whether a file or folder belongs to development tools, or lies directly in a kustomization or a
+/// chart.
+fn is_excluded_from_walk(entry: &Path, root: &Root) -> bool {
+    if is_of_tools(&entry.file_name().unwrap_or_default().to_string_lossy()) {
+        return true;
+    }
+    let Some(parent) = entry.parent() else { return false };
+    files::kustomization_in(parent, root).is_some()
+        || parent.join("Chart.yaml").under(root).is_file()
+}
+
+fn is_component(folder: &Path, root: &Root) -> bool {
+    let Ok(Some(kustomization)) = Kustomization::read(folder, root) else { return false };
+    kustomization.object.kind() == "Component"
+}
+
+/// Whether a file has an `apiVersion`, or cannot be read.
+fn may_be_manifest(file: &Path, root: &Root) -> bool {
+    files::read_text(file, root).ok().is_none_or(|text| text.contains("apiVersion"))
 }

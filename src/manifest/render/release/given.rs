@@ -1,5 +1,6 @@
-//! Keeps the secrets among the values of `--set` out of every output. A key may have any name: only
-//! the chart shows what its value is.
+//! Keeps the secrets among the values of `--set` out of every output.
+//!
+//! A key may have any name, so only the rendered chart shows whether its value is a secret.
 
 use super::values::Set;
 use crate::{
@@ -8,33 +9,114 @@ use crate::{
 };
 use std::sync::{Arc, OnceLock};
 
-/// The secrets of all charts that were rendered with values of the command line. Clones share them.
+/// The secrets of all charts that were rendered with values from the command line. Clones share the
+/// same secrets.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct GivenSecrets(Arc<OnceLock<Redactor>>);
 
 impl GivenSecrets {
-    /// Learns which values of the command line a chart uses as secrets.
-    pub(super) fn learn(&self, set: &[Set], rendered: &[Object]) {
-        if set.iter().any(|set| set.place.is_none()) {
-            let redactor = self.0.get_or_init(Redactor::default);
-            redactor.objects(rendered.iter().map(|object| &object.json));
-            set.iter().for_each(|set| set.teach_secrets(redactor));
+    /// Records which values from the command line a chart uses as secrets.
+    pub(super) fn learn(&self, set_values: &[Set], rendered: &[Object]) {
+        if !set_values.iter().any(Set::is_from_command_line) {
+            return;
+        }
+
+        let redactor = self.0.get_or_init(Redactor::default);
+        redactor.objects(rendered.iter().map(|object| &object.json));
+        for set in set_values {
+            set.teach_secrets(redactor);
         }
     }
 
-    /// An argument of `--set` without its secrets. Until a chart is rendered, any value except a
-    /// switch may be one.
+    /// Returns an argument of `--set` without its secrets. Until a chart is rendered, every value
+    /// except a switch counts as a secret.
     pub(crate) fn redacted(&self, argument: &str) -> String {
-        Set::of_argument(argument)
-            .iter()
-            .map(|set| set.redacted(self.0.get()))
-            .collect::<Vec<_>>()
-            .join(",")
+        let pairs: Vec<String> =
+            Set::of_argument(argument).iter().map(|set| set.redacted(self.0.get())).collect();
+        pairs.join(",")
     }
 }
 
-/// The parts between the commas that are not escaped.
-fn parts(text: &str) -> impl Iterator<Item = &str> {
+impl Set {
+    /// Splits an argument of `--set`, such as `a=1,b={2,3}`, into its `key=value` pairs.
+    pub(super) fn of_argument(argument: &str) -> Vec<Self> {
+        let mut pairs: Vec<Self> = Vec::new();
+        for part in split_at_unescaped_commas(argument) {
+            match pairs.last_mut() {
+                Some(last) if last.is_continued_by(part) => last.text.extend([",", part]),
+                _ => pairs.push(Self { text: part.into(), is_string: false, place: None }),
+            }
+        }
+        pairs
+    }
+
+    /// Whether the text after the next comma still belongs to this value.
+    fn is_continued_by(&self, part: &str) -> bool {
+        let (_, value) = self.pair();
+        let is_open_list = value.starts_with('{') && !value.contains('}');
+        // Helm refuses a part without `=`. It may be the rest of a password.
+        let lacks_key = !part.is_empty() && !part.contains('=');
+        is_open_list || lacks_key
+    }
+
+    fn is_from_command_line(&self) -> bool {
+        self.place.is_none()
+    }
+
+    /// Returns the value, or the items of a list, as Helm reads them. Switches are left out.
+    fn items(&self) -> impl Iterator<Item = String> {
+        let (_, value) = self.pair();
+        let list = value.strip_prefix('{').and_then(|rest| rest.strip_suffix('}'));
+        split_at_unescaped_commas(list.unwrap_or(value))
+            .map(unescape)
+            .filter(|item| !item.is_empty() && !is_switch(item))
+    }
+
+    /// Registers the value with a redactor if its key names a credential or if it looks random.
+    pub(super) fn teach_secrets(&self, redactor: &Redactor) {
+        let (key, _) = self.pair();
+        let field = key.rsplit('.').next().unwrap_or_default();
+        let is_credential = names::holds(field, names::CREDENTIALS);
+        // Tags and digests look random too.
+        let is_about_image = key.to_lowercase().contains("image");
+        let may_be_secret =
+            self.is_from_command_line() && !names::describes(field) && !is_about_image;
+
+        for item in self.items() {
+            if is_credential || (may_be_secret && looks_random(&item)) {
+                redactor.secret(item.as_bytes());
+            }
+        }
+    }
+
+    /// Returns `key=value`, with the value hidden if it may be a secret. `chart_secrets` is `None`
+    /// until a chart is rendered.
+    fn redacted(&self, chart_secrets: Option<&Redactor>) -> String {
+        let (key, _) = self.pair();
+        let has_secret_key = key_suggests_secret(key);
+        let has_secret =
+            self.items().any(|item| has_secret_key || self.may_be_among(chart_secrets, &item));
+        if has_secret { format!("{key}={REDACTED}") } else { self.text.clone() }
+    }
+
+    /// Whether an item of this value may be one of the secrets of the rendered charts.
+    fn may_be_among(&self, chart_secrets: Option<&Redactor>, item: &str) -> bool {
+        chart_secrets.is_none_or(|redactor| redactor.finds(item) || redactor.finds(&self.text))
+    }
+}
+
+fn key_suggests_secret(key: &str) -> bool {
+    let path_may_hold_secret =
+        key.split('.').fold(false, |is_within, field| names::may_hold(field, is_within));
+    // As in `env[0].value`. The name of the variable is in another pair.
+    let is_variable_value = key.ends_with("].value");
+
+    path_may_hold_secret
+        || key.rsplit('.').next().is_some_and(names::resembles)
+        || is_variable_value
+}
+
+fn split_at_unescaped_commas(text: &str) -> impl Iterator<Item = &str> {
     let mut is_escaped = false;
     text.split(move |letter: char| {
         let is_separator = letter == ',' && !is_escaped;
@@ -43,61 +125,10 @@ fn parts(text: &str) -> impl Iterator<Item = &str> {
     })
 }
 
-impl Set {
-    /// One for each key of an argument of `--set`.
-    pub(super) fn of_argument(argument: &str) -> Vec<Self> {
-        let mut all: Vec<Self> = Vec::new();
-        for part in parts(argument) {
-            let is_in_list = all
-                .last()
-                .is_some_and(|last| last.pair().1.starts_with('{') && !last.pair().1.contains('}'));
-            // Helm refuses a part without `=`. It may be the rest of a password.
-            match all.last_mut().filter(|_| is_in_list || !part.is_empty() && !part.contains('=')) {
-                Some(last) => last.text.extend([",", part]),
-                None => all.push(Self { text: part.into(), is_string: false, place: None }),
-            }
-        }
-        all
-    }
-
-    /// Its value, or the items of its list, as Helm reads them. Switches are left out.
-    fn items(&self) -> impl Iterator<Item = String> {
-        let value = self.pair().1;
-        let items =
-            parts(value.strip_prefix('{').and_then(|list| list.strip_suffix('}')).unwrap_or(value));
-        let unescaped = items.map(|item| {
-            item.split(r"\\").map(|run| run.replace('\\', "")).collect::<Vec<_>>().join(r"\")
-        });
-        unescaped.filter(|item| !item.is_empty() && !is_switch(item))
-    }
-
-    /// Makes the value known to a redactor if its key or its look says that it is a secret.
-    pub(super) fn teach_secrets(&self, redactor: &Redactor) {
-        let key = self.pair().0;
-        let field = key.rsplit('.').next().unwrap_or_default();
-        // Tags and digests look random too.
-        let may_be_secret = self.place.is_none()
-            && !names::describes(field)
-            && !key.to_lowercase().contains("image");
-        let secrets = self.items().filter(|item| {
-            names::holds(field, names::CREDENTIALS) || may_be_secret && looks_random(item)
-        });
-        secrets.for_each(|secret| redactor.secret(secret.as_bytes()));
-    }
-
-    fn redacted(&self, rendered: Option<&Redactor>) -> String {
-        let key = self.pair().0;
-        let is_named = key.split('.').fold(false, |is_within, field| names::may_hold(field, is_within))
-            || key.rsplit('.').next().is_some_and(names::resembles)
-            // The name of this variable is in another pair.
-            || key.ends_with("].value");
-        let is_secret = |item: String| {
-            is_named
-                || rendered
-                    .is_none_or(|redactor| redactor.finds(&item) || redactor.finds(&self.text))
-        };
-        if self.items().any(is_secret) { format!("{key}={REDACTED}") } else { self.text.clone() }
-    }
+/// Removes the backslashes that escape a character. Two backslashes become one.
+fn unescape(item: &str) -> String {
+    let parts: Vec<String> = item.split(r"\\").map(|part| part.replace('\\', "")).collect();
+    parts.join(r"\")
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
 //! Reads the releases of a helmfile that uses no templates.
+//!
+//! Only helmfile can evaluate its templates and some fields of a release. Such a file or release is
+//! returned with the reason why it cannot be rendered.
 
 use super::{
     Declared, Installs, Release, Remote, Source,
@@ -44,100 +47,129 @@ const UNSUPPORTED: [&str; 12] = [
 
 pub(in crate::manifest) fn is_helmfile(file: &Path) -> bool {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
-    (name.starts_with("helmfile") || file.with_file_name("").ends_with("helmfile.d"))
-        && [".yaml", ".yml"].iter().any(|end| name.contains(end))
+    let is_named_helmfile =
+        name.starts_with("helmfile") || file.with_file_name("").ends_with("helmfile.d");
+    is_named_helmfile && [".yaml", ".yml"].iter().any(|extension| name.contains(extension))
 }
 
-/// The helmfiles among the files of a folder, with the templated one that a walk passes over.
+/// Returns the helmfiles among the files of a folder. It adds `helmfile.yaml.gotmpl`, which the
+/// search for manifests skips.
 pub(in crate::manifest) fn files_in(folder: &Path, files: &[PathBuf], root: &Root) -> Vec<PathBuf> {
-    let templated =
-        Some(folder.join("helmfile.yaml.gotmpl")).filter(|file| file.under(root).is_file());
-    files.iter().filter(|file| is_helmfile(file)).cloned().chain(templated).collect()
+    let mut helmfiles: Vec<PathBuf> =
+        files.iter().filter(|file| is_helmfile(file)).cloned().collect();
+
+    let template = folder.join("helmfile.yaml.gotmpl");
+    if template.under(root).is_file() {
+        helmfiles.push(template);
+    }
+    helmfiles
 }
 
+/// Returns the releases of a helmfile, except those with `installed: false`.
 pub(super) fn read(file: &Path, trust: &Trust) -> Vec<Declared> {
-    let (content, place) = (
-        files::read_text(file, trust.root()).unwrap_or_default(),
-        Place::of_file(files::normal(file)),
-    );
+    let content = files::read_text(file, trust.root()).unwrap_or_default();
+    let place = Place::of_file(files::normal(file));
     let documents = yaml::documents(&content, &Arc::clone(&place.file));
     if content.contains("{{") || documents.is_empty() {
-        let reason = format!("it is a template or no valid YAML; {REMEDY}");
-        let mut declared = Declared::new(
-            "helmfile",
-            &place.to_string(),
-            &Object::made(content.clone().into(), place),
-            "",
-            Err(reason),
-            trust,
-        );
-        declared.suggests_redis = mentions_redis(&content);
-        return vec![declared];
+        return vec![unreadable_helmfile(&content, place, trust)];
     }
+
     let repositories: Vec<&Value> =
         documents.iter().flat_map(|document| list(&document.json, "/repositories")).collect();
-    let releases = documents.iter().flat_map(|document| {
-        document.items_at("/releases").map(move |(at, entry)| (document, at, entry))
-    });
-    let declared = |(document, at, entry): (&Object, String, &Value)| {
-        Declared::new(
-            "release",
-            text(entry, "/name"),
-            document,
-            &at,
-            release(document, &at, entry, &repositories, trust).map(Installs::Chart),
-            trust,
-        )
-    };
-    releases.filter(|(_, _, entry)| entry["installed"] != false).map(declared).collect()
+
+    let mut releases = Vec::new();
+    for document in &documents {
+        for (at, entry) in document.items_at("/releases") {
+            if entry["installed"] == false {
+                continue;
+            }
+            let name = text(entry, "/name");
+            let installs =
+                read_release(document, &at, entry, &repositories, trust).map(Installs::Chart);
+            releases.push(Declared::new("release", name, document, &at, installs, trust));
+        }
+    }
+    releases
 }
 
-fn release(
+/// Returns one declaration that stands for a whole helmfile whose releases cannot be read.
+fn unreadable_helmfile(content: &str, place: Place, trust: &Trust) -> Declared {
+    let name = place.to_string();
+    let whole_file = Object::made(content.into(), place);
+    let reason = format!("it is a template or no valid YAML; {REMEDY}");
+
+    let mut declared = Declared::new("helmfile", &name, &whole_file, "", Err(reason), trust);
+    declared.suggests_redis = mentions_redis(content);
+    declared
+}
+
+/// Reads the `entry` of `releases` that is at the JSON pointer `at`.
+fn read_release(
     document: &Object,
     at: &str,
     entry: &Value,
     repositories: &[&Value],
     trust: &Trust,
 ) -> Result<Release, String> {
-    if let Some(field) = UNSUPPORTED.iter().find(|field| {
-        has(entry, &format!("/{field}")) || has(&document.json, &format!("/helmDefaults/{field}"))
-    }) {
-        return Err(format!("its field {field} is not applied here; {REMEDY}"));
-    }
-    let beside = |name: &str| {
-        values::admitted(files::normal(&document.place.file.with_file_name(name)), trust)
-    };
-    let chart = text(entry, "/chart");
-    let source = if chart.starts_with(['.', '/'])
-        || document.place.file.with_file_name(chart).under(trust.root()).exists()
-    {
-        Source::Local(beside(chart)?)
-    } else {
-        let mut remote = Remote::at(chart, text(entry, "/version"));
-        if let Some(known) = repositories.iter().find(|known| known["name"] == remote.repository) {
-            remote.repository = format!(
-                "{}{}",
-                if known["oci"] == true { "oci://" } else { "" },
-                text(known, "/url").replace("oci://", "")
-            );
+    for field in UNSUPPORTED {
+        let is_set = has(entry, &format!("/{field}"))
+            || has(&document.json, &format!("/helmDefaults/{field}"));
+        if is_set {
+            return Err(format!("its field {field} is not applied here; {REMEDY}"));
         }
-        Source::Remote(remote)
-    };
-    let mut all = Vec::new();
-    for (at, item) in document.items_at(&format!("{at}/values")) {
+    }
+
+    let source = chart_source(document, entry, repositories, trust)?;
+    let values = read_values(document, at, trust)?;
+    let set_entries = document.items_at(&format!("{at}/set"));
+    Ok(Release {
+        name: entry["name"].as_str().map(str::to_owned),
+        namespace: entry["namespace"].as_str().map(str::to_owned),
+        values,
+        set: set_entries.map(|(entry_at, _)| Set::of_entry(document, &entry_at)).collect(),
+        ..Release::of(source)
+    })
+}
+
+fn chart_source(
+    document: &Object,
+    entry: &Value,
+    repositories: &[&Value],
+    trust: &Trust,
+) -> Result<Source, String> {
+    let chart = text(entry, "/chart");
+    let is_local = chart.starts_with(['.', '/'])
+        || document.place.file.with_file_name(chart).under(trust.root()).exists();
+    if is_local {
+        return Ok(Source::Local(path_beside(document, chart, trust)?));
+    }
+
+    let mut remote = Remote::at(chart, text(entry, "/version"));
+    let listed = repositories.iter().find(|repository| repository["name"] == remote.repository);
+    if let Some(repository) = listed {
+        let scheme = if repository["oci"] == true { "oci://" } else { "" };
+        let url = text(repository, "/url").replace("oci://", "");
+        remote.repository = format!("{scheme}{url}");
+    }
+    Ok(Source::Remote(remote))
+}
+
+/// Reads the `values` of the release at `at`. Each item is the name of a file or a map of values.
+fn read_values(document: &Object, at: &str, trust: &Trust) -> Result<Vec<Values>, String> {
+    let mut sources = Vec::new();
+    for (item_at, item) in document.items_at(&format!("{at}/values")) {
         match item.as_str() {
             Some(file) if file.ends_with(".gotmpl") => {
                 return Err(format!("{file} is a template; {REMEDY}"));
             }
-            Some(file) => all.push(Values::File(beside(file)?)),
-            None => all.extend(values::inline(document, &at)?),
+            Some(file) => sources.push(Values::File(path_beside(document, file, trust)?)),
+            None => sources.extend(values::inline(document, &item_at)?),
         }
     }
-    let set = document
-        .items_at(&format!("{at}/set"))
-        .map(|(at, _)| Set::of_entry(document, &at))
-        .collect();
-    let [name, namespace] =
-        ["name", "namespace"].map(|field| entry[field].as_str().map(str::to_owned));
-    Ok(Release { name, namespace, values: all, set, ..Release::of(source) })
+    Ok(sources)
+}
+
+/// Resolves a path that is relative to the helmfile. Fails if the run may not read it.
+fn path_beside(document: &Object, name: &str, trust: &Trust) -> Result<PathBuf, String> {
+    values::admitted(files::normal(&document.place.file.with_file_name(name)), trust)
 }

@@ -1,4 +1,7 @@
-//! The values in force for a release: what they are, where they are written, and where new ones go.
+//! The effective values of a release: what they are, where they are written, and where new ones go.
+//!
+//! A finding in an object that a chart renders is fixed by changing the chart's values. This file
+//! turns such changes into edits of the user's files, or into YAML that the user can paste.
 
 use super::{
     Releases,
@@ -15,22 +18,34 @@ use crate::{
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The values of the release that renders one object.
+/// A text of up to this length, such as `yes`, may equal a value by chance.
+const MAX_AMBIGUOUS_LENGTH: usize = 4;
+
+/// The values of the release that renders one object: the chart's defaults, overridden by the
+/// user's files and flags.
 pub(crate) struct InForce<'r> {
     pub(super) installed: &'r Installed,
     /// The objects of the release, before kustomize changes them.
     pub(crate) set: ManifestSet,
-    /// The object among them.
+    /// The key of that one object in `set`.
     pub(crate) key: ObjectKey,
-    /// Each value and each map by its pointer. A map is empty here.
+    /// Each value and each map, by its JSON pointer. A map is stored without its content.
     pub(crate) entries: BTreeMap<String, Entry>,
 }
 
+/// One effective value, and where it is set.
 pub(crate) struct Entry {
     pub(crate) value: Value,
-    /// The user's files or flags set it.
+    /// Whether the user's files or flags set it. Otherwise it is a default of the chart.
     pub(crate) is_own: bool,
     place: Place,
+}
+
+/// The document into which new values are written.
+struct ValuesTarget {
+    document: Object,
+    /// The JSON pointer to the values in the document. Empty if the document holds only values.
+    values_at: String,
 }
 
 impl Releases {
@@ -38,62 +53,73 @@ impl Releases {
         self.installed.is_empty()
     }
 
-    /// The values behind an applied object. Kustomize may have added to its name, but its place is
-    /// still in the template.
+    /// Returns the values of the release that rendered an applied object. `None` if no chart did.
     pub(crate) fn values_for(&self, applied: &Object) -> Option<InForce<'_>> {
-        let is_origin = |object: &Object| {
-            let is_renamed =
-                applied.name().contains(object.name()) && applied.place.file == object.place.file;
-            object.kind() == applied.kind() && (object.name() == applied.name() || is_renamed)
-        };
-        let rendered = self
-            .installed
-            .iter()
-            .flat_map(|installed| installed.objects.iter().map(move |object| (installed, object)));
-        let origins = rendered.filter(|(_, object)| is_origin(object));
-        let (installed, object) = origins.max_by_key(|(_, object)| {
+        let mut origins = Vec::new();
+        for installed in &self.installed {
+            for object in &installed.objects {
+                if may_be_origin(object, applied) {
+                    origins.push((installed, object));
+                }
+            }
+        }
+        // Prefer the longest name, and then the same namespace.
+        let (installed, origin) = origins.into_iter().max_by_key(|(_, object)| {
             (object.name().len(), object.namespace() == applied.namespace())
         })?;
+
         let mut set = ManifestSet { objects: installed.objects.clone(), remarks: Vec::new() };
         set.settle();
-        let key = set.of_kind(object.kind()).find(|settled| settled.name() == object.name())?.key();
+        let key = set.of_kind(origin.kind()).find(|settled| settled.name() == origin.name())?.key();
         Some(InForce { installed, set, key, entries: installed.entries() })
     }
 }
 
+/// Whether an object from a chart may have become the applied one. Kustomize may have added to the
+/// name, but the location of the applied object is still in the template.
+fn may_be_origin(rendered: &Object, applied: &Object) -> bool {
+    let is_renamed =
+        applied.name().contains(rendered.name()) && applied.place.file == rendered.place.file;
+    rendered.kind() == applied.kind() && (rendered.name() == applied.name() || is_renamed)
+}
+
 impl Installed {
+    /// Returns the effective values by their JSON pointers. Later documents override earlier ones.
     fn entries(&self) -> BTreeMap<String, Entry> {
-        let own =
-            self.prepared.values.iter().cloned().chain(self.prepared.set.iter().map(Set::document));
-        let defaults = self
-            .prepared
-            .chart
-            .defaults()
-            .into_iter()
-            .map(|(prefix, values)| (prefix, values, false));
-        let mut all = BTreeMap::new();
-        for (prefix, values, is_own) in
-            defaults.chain(own.map(|values| (String::new(), values, true)))
-        {
-            let mut open = vec![(String::new(), &values.json)];
-            while let Some((at, value)) = open.pop() {
-                open.extend(
-                    value
-                        .as_object()
-                        .into_iter()
-                        .flatten()
-                        .map(|(key, value)| (pointer::join(&at, key), value)),
-                );
-                let entry = Entry {
-                    value: if value.is_object() { json!({}) } else { value.clone() },
-                    is_own,
-                    place: values.place_of(&at),
-                };
-                all.extend((!at.is_empty()).then(|| (format!("{prefix}{at}"), entry)));
+        let mut entries = BTreeMap::new();
+        for (prefix, defaults) in self.prepared.chart.defaults() {
+            for (at, entry) in entries_in(&defaults) {
+                entries.insert(format!("{prefix}{at}"), entry);
             }
         }
-        all
+
+        let set_documents: Vec<Object> = self.prepared.set.iter().map(Set::document).collect();
+        for document in self.prepared.values.iter().chain(&set_documents) {
+            for (at, entry) in entries_in(document) {
+                entries.insert(at, Entry { is_own: true, ..entry });
+            }
+        }
+        entries
     }
+}
+
+/// Returns each value and each map of a document with its JSON pointer, all marked as defaults.
+fn entries_in(document: &Object) -> Vec<(String, Entry)> {
+    let mut entries = Vec::new();
+    let mut pending = vec![(String::new(), &document.json)];
+    while let Some((at, value)) = pending.pop() {
+        if let Value::Object(fields) = value {
+            pending.extend(fields.iter().map(|(key, field)| (pointer::join(&at, key), field)));
+        }
+        if at.is_empty() {
+            continue;
+        }
+
+        let value = if value.is_object() { json!({}) } else { value.clone() };
+        let place = document.place_of(&at);
+        entries.push((at, Entry { value, is_own: false, place }));
+    }
+    entries
 }
 
 impl InForce<'_> {
@@ -101,7 +127,13 @@ impl InForce<'_> {
         self.installed.prepared.trust.root()
     }
 
-    /// The templates of these objects, each with the pointer below which its values are.
+    /// Whether a location is in a file on disk, and so not in a pulled chart or in a flag.
+    fn is_editable(&self, place: &Place) -> bool {
+        place.file.under(self.root()).is_file()
+    }
+
+    /// Returns the templates that render these objects. Each pair has the JSON pointer to the
+    /// values of the template's chart or subchart, and the text of the template.
     pub(crate) fn templates<'o>(
         &self,
         objects: impl IntoIterator<Item = &'o Object>,
@@ -110,219 +142,313 @@ impl InForce<'_> {
         files.into_iter().flat_map(|file| self.installed.prepared.chart.template_at(file)).collect()
     }
 
-    /// The line of the only value in the user's files that has this text.
-    pub(crate) fn source_of(&self, written: &str) -> Option<Place> {
-        let has_it = |value: &Value| {
-            value.as_str().is_some_and(|text| text.lines().any(|line| line.trim() == written))
-        };
-        let holds = |entry: &&Entry| {
-            has_it(&entry.value)
-                || entry.value.as_array().is_some_and(|items| items.iter().any(has_it))
-        };
-        let mut sources = self.entries.values().filter(holds);
-        // A word such as `yes` may be equal by chance.
-        let only = sources.next().filter(|entry| {
-            written.len() > 4
-                && sources.next().is_none()
-                && entry.place.file.under(self.root()).is_file()
-        })?;
-        Some(only.place.clone())
+    /// Returns the location of the value that has this line of text. `None` unless exactly one
+    /// value has it and that value is in the user's files.
+    pub(crate) fn source_of(&self, line: &str) -> Option<Place> {
+        if line.len() <= MAX_AMBIGUOUS_LENGTH {
+            return None;
+        }
+
+        let mut sources = self.entries.values().filter(|entry| has_line(&entry.value, line));
+        let source = sources.next()?;
+        if sources.next().is_some() || !self.is_editable(&source.place) {
+            return None;
+        }
+        Some(source.place.clone())
     }
 
-    /// The line that sets the first of these values, or else where to add them.
+    /// Returns the line that sets the first of the changed values, or else where to add them.
     pub(crate) fn place(&self, changes: &[Change]) -> Option<Place> {
-        let written = self
-            .entries
-            .get(&changes.first()?.0)
-            .map(|entry| entry.place.clone())
-            .filter(|place| place.file.under(self.root()).is_file());
-        written.or_else(|| Some(self.destination(changes)?.0.place))
+        let (first_at, _) = changes.first()?;
+        if let Some(entry) = self.entries.get(first_at)
+            && self.is_editable(&entry.place)
+        {
+            return Some(entry.place.clone());
+        }
+        Some(self.target(changes)?.document.place)
     }
 
-    /// Whether the value has text from a Flux variable or an encoded Secret. A copy would freeze
-    /// that text, or publish it.
+    /// Whether a value has text from a Flux variable or from an encoded Secret. A copy of the value
+    /// would freeze that text, or publish it.
     pub(crate) fn is_indirect(&self, at: &str) -> bool {
-        let Some(Entry { value, place, .. }) = self.entries.get(at).filter(|entry| entry.is_own)
-        else {
+        let Some(Entry { value, place, is_own: true }) = self.entries.get(at) else {
             return false;
         };
-        if self
-            .installed
-            .prepared
-            .values
-            .iter()
-            .any(|document| document.places.is_empty() && document.place == *place)
-        {
+
+        // The values in an encoded document have no lines of their own.
+        let documents = &self.installed.prepared.values;
+        let is_encoded =
+            documents.iter().any(|document| document.places.is_empty() && document.place == *place);
+        if is_encoded {
             return value.is_string() || value.is_array();
         }
-        let text = files::read_text(&place.file, self.root()).unwrap_or_default();
-        let mut lines =
-            text.lines().skip(usize::try_from(place.line.saturating_sub(1)).unwrap_or(0));
-        let (first, depth) = (lines.next().unwrap_or_default(), |line: &str| {
-            line.find(|letter: char| !" -".contains(letter))
-        });
-        let below =
-            lines.filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
-        let written: String =
-            below.take_while(|line| depth(line) > depth(first)).chain([first]).collect();
+
+        // A reference was substituted if the file has more `$` than the value.
+        let file_text = files::read_text(&place.file, self.root()).unwrap_or_default();
+        let written = yaml_block_at(&file_text, place.line);
         written.contains("${")
             && written.matches('$').count() > value.to_string().matches('$').count()
     }
 
-    /// The `--set` or parameter that wins over a values file for this value.
-    fn parameter(&self, at: &str) -> Option<&Set> {
+    /// Returns the `--set` or parameter that sets this value, and so wins over any values file.
+    fn overriding_parameter(&self, at: &str) -> Option<&Set> {
         self.installed.prepared.set.iter().rfind(|set| set.document().at(at).is_some())
     }
 
-    /// The changes as YAML, below a comment that says where it goes.
+    /// Returns the changes as YAML, below a comment that says where to paste it.
     pub(crate) fn to_paste(&self, changes: &[Change]) -> String {
-        let target = match self.destination(changes) {
-            Some((document, below)) if below.is_empty() => {
-                format!("the values in {}", document.place.file.display())
-            }
-            Some((document, below)) => format!(
-                "{} in {}",
-                pointer::dotted(&document.json, &below),
-                document.place.file.display()
-            ),
+        let target = match self.target(changes) {
+            Some(target) => target.describe(),
             None => "your values".to_owned(),
         };
-        let mut lines = vec![format!("# Merge into {target}.")];
+
+        let mut comments = vec![format!("# Merge into {target}.")];
         for (at, value) in changes {
             let key = pointer::dotted(&Value::Null, at);
-            lines.extend(
-                self.parameter(at).map(|_| {
-                    format!("# Remove the --set or parameter for {key}, which would win.")
-                }),
-            );
+            if self.overriding_parameter(at).is_some() {
+                comments
+                    .push(format!("# Remove the --set or parameter for {key}, which would win."));
+            }
             if value.is_array() || value.as_str().is_some_and(|text| text.contains('\n')) {
-                lines.push(format!(
+                comments.push(format!(
                     "# Helm replaces {key} as a whole: keep what other fixes add to it."
                 ));
             }
         }
-        format!("{}\n{}\n", lines.join("\n"), Edit::yaml(&overlay(changes)))
+        format!("{}\n{}\n", comments.join("\n"), Edit::yaml(&overlay(changes)))
     }
 
-    /// The edits that write the changes to the user's files.
+    /// Returns the edits that write the changes to the user's files. `None` if one of the changes
+    /// cannot be written there.
     pub(crate) fn edits(&self, changes: &[Change]) -> Option<Vec<Edit>> {
-        let (mut edits, mut rest) = (Vec::new(), Vec::new());
+        let mut edits = Vec::new();
+        let mut to_merge = Vec::new();
         for (at, value) in changes {
-            match self.parameter(at) {
-                Some(_) if value.is_array() || value.is_object() => return None,
-                Some(set) => {
-                    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-                    edits.push(Edit::Set {
-                        place: set.place.clone()?,
-                        is_entry: false,
-                        keys: Vec::new(),
-                        value: text.into(),
-                    });
-                }
-                None => rest.push((at.clone(), value.clone())),
+            match self.overriding_parameter(at) {
+                Some(parameter) => edits.push(parameter_edit(parameter, value)?),
+                None => to_merge.push((at.clone(), value.clone())),
             }
         }
-        if !rest.is_empty() {
-            let (document, below) = self.destination(&rest)?;
-            edits.extend(merged(&document, &below, &rest));
+
+        if !to_merge.is_empty() {
+            let target = self.target(&to_merge)?;
+            edits.extend(target.merge_edits(&to_merge));
         }
         Some(edits)
     }
 
-    /// The document that takes the changes, and the pointer to its values: the user's last that has
-    /// one of them, or the user's last, or the declaration of the release, or the defaults of the
-    /// user's own chart.
-    fn destination(&self, changes: &[Change]) -> Option<(Object, String)> {
-        let (prepared, is_editable) = (&self.installed.prepared, |document: &&Object| {
-            document.place.file.under(self.root()).is_file()
-        });
-        let takes_keys =
-            |document: &&Object| !document.places.is_empty() || document.place.line == 0;
-        let own = prepared.values.iter().filter(is_editable).filter(takes_keys);
-        let own =
-            own.max_by_key(|document| changes.iter().any(|(at, _)| document.at(at).is_some()));
-        own.map(|document| (document.clone(), String::new()))
-            .or_else(|| declaration(self.installed.place.as_ref()?, self.root()))
-            .or_else(|| {
-                let (prefix, defaults) = prepared.chart.defaults().pop()?;
-                (prefix.is_empty() && is_editable(&&defaults)).then_some((defaults, prefix))
-            })
+    /// Chooses the document that takes the changes. In order of preference, this is one of the
+    /// user's documents of values, the declaration of the release, or the defaults of the user's
+    /// own chart.
+    fn target(&self, changes: &[Change]) -> Option<ValuesTarget> {
+        if let Some(document) = self.user_document_for(changes) {
+            return Some(ValuesTarget { document: document.clone(), values_at: String::new() });
+        }
+
+        if let Some(place) = &self.installed.place
+            && let Some(target) = ValuesTarget::in_declaration(place, self.root())
+        {
+            return Some(target);
+        }
+
+        let (prefix, defaults) = self.installed.prepared.chart.defaults().pop()?;
+        let is_of_subchart = !prefix.is_empty();
+        if is_of_subchart || !self.is_editable(&defaults.place) {
+            return None;
+        }
+        Some(ValuesTarget { document: defaults, values_at: String::new() })
+    }
+
+    /// Returns the user's last editable document that sets one of the changed values, or else the
+    /// user's last editable document.
+    fn user_document_for(&self, changes: &[Change]) -> Option<&Object> {
+        let documents = self.installed.prepared.values.iter();
+        documents
+            .filter(|document| self.is_editable(&document.place) && can_take_keys(document))
+            .max_by_key(|document| changes.iter().any(|(at, _)| document.at(at).is_some()))
     }
 }
 
-/// The object that names a chart at this place, and the pointer at which it takes values.
-fn declaration(place: &Place, root: &Root) -> Option<(Object, String)> {
-    let documents = values::documents(
-        &files::read_text(&place.file, root).ok()?,
-        &Place::of_file(&*place.file),
-    )
-    .ok()?;
-    documents.into_iter().find_map(|document| {
-        let entry = pointer::parent(document.places.iter().rfind(|(_, own)| *own == place)?.0)?;
-        let below = match document.kind() {
-            "HelmRelease" => "/spec/values".to_owned(),
-            "Application" => format!("{entry}/helm/valuesObject"),
-            _ if entry.starts_with("/helmCharts/") => format!("{entry}/valuesInline"),
-            _ => return None,
-        };
-        Some((Object { place: place.clone(), ..document }, below))
-    })
+/// Whether keys can be added to a document: it has keys with known lines, or it is a whole file.
+fn can_take_keys(document: &Object) -> bool {
+    !document.places.is_empty() || document.place.line == 0
 }
 
-/// Merges each change beside the deepest key that is written on its way, because patches spread a
-/// document over files.
-fn merged(document: &Object, below: &str, changes: &[Change]) -> Vec<Edit> {
-    let is_top = |at: &str| pointer::parent(at) == Some("");
-    let is_anchor = |(at, place): &(&String, &Place)| {
-        is_top(at)
-            || place.column > 0
-                && pointer::parent(at)
-                    .and_then(|map| document.at(map))
-                    .is_some_and(Value::is_object)
+/// Whether a string, or one of the strings in a list, has this line.
+fn has_line(value: &Value, wanted: &str) -> bool {
+    let items = match value {
+        Value::Array(items) => items.as_slice(),
+        single => std::slice::from_ref(single),
     };
-    let Some(first) =
-        document.places.iter().filter(|(at, _)| is_top(at)).min_by_key(|(_, place)| place.line)
-    else {
-        return vec![Edit::Append {
-            place: document.place.clone(),
-            line: Edit::yaml(&overlay(changes)),
-        }];
-    };
-    let mut groups = BTreeMap::<_, Value>::new();
-    for (at, value) in changes {
-        let at = format!("{below}{at}");
-        // The keys of a map in a list are found through one of them.
-        let beside = |map: &str| {
-            document
-                .places
-                .iter()
-                .find(|(key, _)| document.at(map).is_some() && pointer::parent(key) == Some(map))
-        };
-        let way = std::iter::successors(Some(at.as_str()), |at| pointer::parent(at))
-            .filter(|at| !at.is_empty());
-        let mut keys = way.filter_map(|at| {
-            document
-                .places
-                .get_key_value(at)
-                .or_else(|| beside(pointer::parent(at).filter(|_| !is_top(at))?))
-        });
-        let (anchor, place) = keys.find(is_anchor).unwrap_or(first);
-        let (map, key) = anchor.rsplit_once('/').unwrap_or_default();
-        let depth = (map.len(), format!("{at}/").starts_with(&format!("{anchor}/")));
-        pointer::set(
-            groups.entry((depth, place, key)).or_default(),
-            &at[map.len()..],
-            value.clone(),
-        );
+    items.iter().filter_map(Value::as_str).flat_map(str::lines).any(|line| line.trim() == wanted)
+}
+
+/// Joins the lines that are nested below a line of YAML, followed by that line itself. Comments are
+/// left out. The first line of the text has the number 1.
+fn yaml_block_at(text: &str, line_number: u64) -> String {
+    let lines_before = usize::try_from(line_number.saturating_sub(1)).unwrap_or(0);
+    let mut lines = text.lines().skip(lines_before);
+    let first = lines.next().unwrap_or_default();
+
+    let nested: String = lines
+        .filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'))
+        .take_while(|line| indentation(line) > indentation(first))
+        .collect();
+    nested + first
+}
+
+/// Returns the column at which the content of a line begins, after any dashes of a list.
+fn indentation(line: &str) -> Option<usize> {
+    line.find(|letter: char| !" -".contains(letter))
+}
+
+/// Returns the edit that gives a parameter a new value. `None` for a list or a map, and for a
+/// `--set` on the command line.
+fn parameter_edit(parameter: &Set, value: &Value) -> Option<Edit> {
+    if value.is_array() || value.is_object() {
+        return None;
     }
-    // Of two insertions at one position, that of the inner map comes first.
-    groups
-        .into_iter()
-        .rev()
-        .map(|((_, place, key), values)| Edit::Merge {
-            place: place.clone(),
-            key: pointer::unescape(key),
-            values,
-        })
-        .collect()
+
+    let place = parameter.place.clone()?;
+    let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    Some(Edit::Set { place, is_entry: false, keys: Vec::new(), value: text.into() })
+}
+
+/// A key that is written in a YAML document.
+#[derive(Clone, Copy)]
+struct WrittenKey<'d> {
+    at: &'d str,
+    place: &'d Place,
+}
+
+/// A written key beside which changes are merged. Anchors in outer maps sort first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct MergeAnchor<'d> {
+    /// The length of the JSON pointer to the map that has the key.
+    map_pointer_length: usize,
+    /// Whether the changes are at or below the key. Otherwise they add other keys to its map.
+    contains_changes: bool,
+    place: &'d Place,
+    /// As it stands in a JSON pointer.
+    key: &'d str,
+}
+
+impl ValuesTarget {
+    /// Finds the object that names a chart at this location, and the field in which it takes
+    /// values.
+    fn in_declaration(place: &Place, root: &Root) -> Option<Self> {
+        let text = files::read_text(&place.file, root).ok()?;
+        let documents = values::documents(&text, &Place::of_file(&*place.file)).ok()?;
+
+        for document in documents {
+            if let Some(values_at) = inline_values_pointer(&document, place) {
+                let document = Object { place: place.clone(), ..document };
+                return Some(Self { document, values_at });
+            }
+        }
+        None
+    }
+
+    /// Names the target for the user, such as `spec.values in release.yaml`.
+    fn describe(&self) -> String {
+        let file = self.document.place.file.display();
+        if self.values_at.is_empty() {
+            format!("the values in {file}")
+        } else {
+            let field = pointer::dotted(&self.document.json, &self.values_at);
+            format!("{field} in {file}")
+        }
+    }
+
+    /// Returns the edits that merge the changes into the document. Each change goes beside the
+    /// deepest written key on its path, because patches spread a document over several files.
+    fn merge_edits(&self, changes: &[Change]) -> Vec<Edit> {
+        let top_keys = self.written_keys().filter(|key| is_top_level(key.at));
+        let Some(first_key) = top_keys.min_by_key(|key| key.place.line) else {
+            let line = Edit::yaml(&overlay(changes));
+            return vec![Edit::Append { place: self.document.place.clone(), line }];
+        };
+
+        let mut values_by_anchor = BTreeMap::<MergeAnchor<'_>, Value>::new();
+        for (at, value) in changes {
+            let at = format!("{}{at}", self.values_at);
+            let written = self.deepest_anchor_key(&at).unwrap_or(first_key);
+            let (map_at, key) = written.at.rsplit_once('/').unwrap_or_default();
+            let anchor = MergeAnchor {
+                map_pointer_length: map_at.len(),
+                contains_changes: format!("{at}/").starts_with(&format!("{}/", written.at)),
+                place: written.place,
+                key,
+            };
+            let values = values_by_anchor.entry(anchor).or_default();
+            pointer::set(values, &at[map_at.len()..], value.clone());
+        }
+
+        // Of two insertions at one position, the one into the inner map comes first.
+        let mut edits = Vec::new();
+        for (anchor, values) in values_by_anchor.into_iter().rev() {
+            let key = pointer::unescape(anchor.key);
+            edits.push(Edit::Merge { place: anchor.place.clone(), key, values });
+        }
+        edits
+    }
+
+    fn written_keys(&self) -> impl Iterator<Item = WrittenKey<'_>> {
+        self.document.places.iter().map(|(at, place)| WrittenKey { at, place })
+    }
+
+    /// Walks up from a JSON pointer to the first written key that can be an anchor.
+    fn deepest_anchor_key(&self, mut at: &str) -> Option<WrittenKey<'_>> {
+        while !at.is_empty() {
+            if let Some(key) = self.key_at_or_beside(at)
+                && self.can_be_anchor(key)
+            {
+                return Some(key);
+            }
+            at = pointer::parent(at)?;
+        }
+        None
+    }
+
+    /// Returns the key at a JSON pointer if it is written, or else another key of the same nested
+    /// map.
+    fn key_at_or_beside(&self, at: &str) -> Option<WrittenKey<'_>> {
+        if let Some((at, place)) = self.document.places.get_key_value(at) {
+            return Some(WrittenKey { at, place });
+        }
+        if is_top_level(at) {
+            return None;
+        }
+
+        // A map in a list can only be found through one of its keys.
+        let map_at = pointer::parent(at)?;
+        let map_exists = self.document.at(map_at).is_some();
+        self.written_keys().find(|key| map_exists && pointer::parent(key.at) == Some(map_at))
+    }
+
+    /// Whether a key is at the top level, or is in a map and has a known column.
+    fn can_be_anchor(&self, key: WrittenKey<'_>) -> bool {
+        if is_top_level(key.at) {
+            return true;
+        }
+        let parent = pointer::parent(key.at).and_then(|parent_at| self.document.at(parent_at));
+        key.place.column > 0 && parent.is_some_and(Value::is_object)
+    }
+}
+
+/// Returns the JSON pointer to the inline values of the release that a document declares at this
+/// location. `None` if it declares none there, or if its kind has no such field.
+fn inline_values_pointer(document: &Object, place: &Place) -> Option<String> {
+    let (chart_at, _) = document.places.iter().rfind(|(_, written)| *written == place)?;
+    let entry_at = pointer::parent(chart_at)?;
+    match document.kind() {
+        "HelmRelease" => Some("/spec/values".to_owned()),
+        "Application" => Some(format!("{entry_at}/helm/valuesObject")),
+        _ if entry_at.starts_with("/helmCharts/") => Some(format!("{entry_at}/valuesInline")),
+        _ => None,
+    }
+}
+
+fn is_top_level(at: &str) -> bool {
+    pointer::parent(at) == Some("")
 }

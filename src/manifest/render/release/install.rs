@@ -1,5 +1,8 @@
-//! Renders the releases of a set, and remembers which objects each gave and which could not be
-//! rendered.
+//! Renders the releases of a manifest set, and remembers which objects each one gave and which
+//! releases could not be rendered.
+//!
+//! A release that cannot be rendered does not stop the run. It is reported as untested if it may
+//! have a Redis, and is left out with a remark otherwise.
 
 use super::{
     ChartOptions, Declared, Folder, Installs, Listed, Owned, Release, render::Prepared,
@@ -19,61 +22,70 @@ use std::{
 };
 use tokio::sync::Mutex;
 
-/// Releases that are pulled and rendered at the same time.
-const AT_ONCE: usize = 8;
+/// How many releases are pulled and rendered at the same time.
+const MAX_CONCURRENT_RELEASES: usize = 8;
 
-/// What became of the releases of a set.
+/// The beginning of the error for a release whose Redis would replace that of another release.
+const CLASH: &str = "another release has the same";
+
+/// The results of rendering the releases of one manifest set.
 #[derive(Debug, Default)]
 pub(crate) struct Releases {
-    /// The build errors of the set, if it is from a repaired copy.
+    /// The build errors of the set, if it was loaded from a repaired copy.
     pub(crate) repaired: Vec<crate::manifest::BuildRepair>,
-    /// Whether a kustomization built some of the set.
+    /// Whether a kustomization built a part of the set.
     pub(crate) is_kustomized: bool,
     pub(super) installed: Vec<Installed>,
     /// The releases and other things that may be a Redis and cannot run.
     pub(crate) untested: Vec<Untested>,
-    /// Releases that cannot be rendered and mention no Redis.
+    /// The releases that cannot be rendered and mention no Redis.
     pub(crate) left_out: Vec<Untested>,
-    /// Also those that are not selected.
+    /// All declared releases, including those that are not selected.
     pub(crate) declared: BTreeSet<Listed>,
+    /// The objects that each declared release applies.
     pub(crate) owned: Vec<Owned>,
-    /// The values and files that got a stand-in, each with the place that needs it. Their names
-    /// stay when folders move.
+    /// The values and files that got a stand-in, each with the location that needs it. The keys do
+    /// not change when folders move.
     pub(crate) stand_ins: BTreeMap<String, Place>,
-    /// The charts and values files of the tree that declared releases use.
+    /// The charts and values files in the checkout that declared releases use.
     pub(crate) used: BTreeSet<PathBuf>,
     /// The kustomizations, charts and files that were read for the folders of declared releases.
     pub(in crate::manifest) followed: BTreeSet<PathBuf>,
     /// The other files that declarations refer to.
     pub(in crate::manifest) referred: BTreeSet<PathBuf>,
-    /// The folders that could not be read for their release, each with its subject.
+    /// The folders that could not be read, each with the kind and name of its release.
     pub(in crate::manifest) unread: Vec<(Folder, String)>,
-    /// The declared folders that name no Redis, and were not read.
+    /// The declared folders that were not read because they name no Redis.
     pub(in crate::manifest) skipped: Vec<Folder>,
+    /// The Flux variables that could not be substituted.
     pub(in crate::manifest) unresolved: Unresolved,
     /// The Secrets whose values Flux substitutes.
     secrets: Vec<serde_json::Value>,
 }
 
+/// A release that Helm has rendered.
 #[derive(Debug)]
 pub(super) struct Installed {
     pub(super) prepared: Prepared,
     pub(super) objects: Vec<Object>,
-    /// The line that declares it.
+    /// The line that declares the release. `None` for a chart that no file declares.
     pub(super) place: Option<Place>,
     pub(super) searches: Mutex<Searches>,
 }
 
 impl Installed {
-    async fn of(
+    /// Loads the chart and the values of a release, and renders its objects.
+    async fn render(
         release: &Release,
         place: Option<Place>,
         options: &LoadOptions,
     ) -> Result<(Self, ManifestSet), String> {
         let mut prepared = Prepared::of(release, options).await?;
         let set = prepared.install().await?;
-        if let Some(file) =
-            prepared.left_out.first().filter(|_| prepared.may_run_redis() && !has_server(&set))
+
+        if let Some(file) = prepared.left_out.first()
+            && prepared.may_run_redis()
+            && !has_server(&set)
         {
             return Err(format!(
                 "{} is missing and git ignores it, and it may turn Redis on; create that file \
@@ -81,101 +93,156 @@ impl Installed {
                 file.display()
             ));
         }
+
         options.charts.secrets.learn(&prepared.set, &set.objects);
-        Ok((
-            Self { prepared, objects: set.objects.clone(), place, searches: Mutex::default() },
-            set,
+        let objects = set.objects.clone();
+        Ok((Self { prepared, objects, place, searches: Mutex::default() }, set))
+    }
+
+    /// Returns why the release counts as untested although it was rendered with stand-ins. `None`
+    /// if it needs none, or if the missing values may well be supplied when it is deployed.
+    fn reason_to_stay_untested(&self, release: &Release) -> Option<String> {
+        let required = self.prepared.stand_ins.keys();
+        if required.is_empty() {
+            return None;
+        }
+
+        // A declaration has all the values that its tool will use.
+        let has_all_values =
+            self.place.is_some() && !release.may_get_more && self.prepared.left_out.is_empty();
+        let remedy = if has_all_values {
+            "add it to the values of the release"
+        } else if self.prepared.has_no_values() {
+            // A chart without any values shows little of how it is deployed.
+            "give the values that you deploy with --values"
+        } else {
+            return None;
+        };
+
+        Some(format!(
+            "Helm refuses the chart {} without {}, so it was only judged with a stand-in; {remedy}",
+            self.prepared.chart.name(),
+            required.join(", ")
         ))
+    }
+
+    /// Returns the keys of all values that got a stand-in.
+    fn stand_in_keys(&self, release: &Release) -> Vec<String> {
+        // A `--set` of a release that has no location stands in for a password.
+        let passwords = release.set.iter().filter(|set| set.place.is_none());
+        let password_keys = passwords.map(|set| set.pair().0.to_owned());
+        password_keys.chain(self.prepared.stand_ins.keys()).collect()
+    }
+
+    /// Returns the objects, with those of a pulled chart located at the declaration of the release.
+    fn objects_located_in_checkout(&self) -> Vec<Object> {
+        let root = self.prepared.trust.root();
+        let mut objects = Vec::new();
+        for object in &self.objects {
+            objects.push(match &self.place {
+                Some(place) if !object.place.file.under(root).is_file() => {
+                    Object::made(object.json.clone(), place.clone())
+                }
+                _ => object.clone(),
+            });
+        }
+        objects
+    }
+
+    /// Returns each document of the user's values and each `--set` as text. The flag is true for a
+    /// `--set-string`.
+    fn value_texts(&self) -> Vec<(String, bool)> {
+        let documents = self.prepared.values.iter().map(|object| (object.json.to_string(), false));
+        let set_values = self.prepared.set.iter().map(|set| (set.text.clone(), set.is_string));
+        documents.chain(set_values).collect()
+    }
+
+    /// Returns the lines of the user's values and of the declaration.
+    fn value_places(&self) -> Vec<&Place> {
+        let mut places: Vec<&Place> = Vec::new();
+        for document in &self.prepared.values {
+            places.extend(document.places.values());
+            places.push(&document.place);
+        }
+        places.extend(self.prepared.set.iter().filter_map(|set| set.place.as_ref()));
+        places.extend(self.place.as_ref());
+        places
     }
 }
 
 impl Declared {
-    /// `is_within_selected`: a release that `--release` names leads to it.
+    /// Whether the command line selects this release. `is_within_selected` means that it is nested
+    /// in a release that `--release` names.
     pub(in crate::manifest) fn is_selected(
         &self,
         is_within_selected: bool,
-        ChartOptions { only, rendered, .. }: &ChartOptions,
+        options: &ChartOptions,
     ) -> bool {
-        let has = |names: &[String]| names.is_empty() || names.contains(&self.name);
-        (is_within_selected || has(only)) && has(rendered)
+        let is_allowed_by = |names: &[String]| names.is_empty() || names.contains(&self.name);
+        (is_within_selected || is_allowed_by(&options.only)) && is_allowed_by(&options.rendered)
     }
 }
 
 impl Releases {
-    /// The files of the folders that are applied and were not read.
+    /// Returns the files of the folders that are applied but were not read.
     pub(crate) fn skipped_files(&self) -> impl Iterator<Item = PathBuf> {
         self.skipped.iter().flat_map(Folder::files)
     }
 
-    /// The Flux variables that have neither a value nor a default, each with the line that uses it.
+    /// Returns the Flux variables that have neither a value nor a default, each with the line that
+    /// uses it.
     pub(crate) fn unset_variables(&self) -> impl Iterator<Item = (&str, &Place)> {
         self.unresolved.unset.iter().map(|(name, place)| (name.as_str(), place))
     }
 
-    /// Keeps a rendered release, and names its stand-ins once. Returns why it stays untested
-    /// although its Redis is judged.
+    /// Stores a rendered release, and reports each of its stand-ins once.
+    ///
+    /// Returns the reason if the release must count as untested, even though its Redis is judged.
     fn add(
         &mut self,
         installed: Installed,
         release: &Release,
         set: &mut ManifestSet,
     ) -> Option<String> {
-        let (prepared, chart) = (&installed.prepared, installed.prepared.chart.name());
+        let prepared = &installed.prepared;
+        let chart = prepared.chart.name();
         let place = installed.place.clone().unwrap_or_else(|| prepared.chart.place());
-        let (required, switched_off) =
-            (prepared.stand_ins.keys(), prepared.chart.pending().join(", "));
-        // A declaration has all the values that its tool will use. A chart without any shows little
-        // of how it is deployed.
-        let is_complete =
-            installed.place.is_some() && !release.may_get_more && prepared.left_out.is_empty();
-        let doubt =
-            (!required.is_empty() && (is_complete || prepared.has_no_values())).then(|| {
-                let remedy = if is_complete {
-                    "add it to the values of the release"
-                } else {
-                    "give the values that you deploy with --values"
-                };
-                format!(
-                    "Helm refuses the chart {chart} without {}, so it was only judged with a \
-                     stand-in; {remedy}",
-                    required.join(", ")
-                )
-            });
-        let passwords =
-            release.set.iter().filter(|set| set.place.is_none()).map(|set| set.pair().0.to_owned());
-        let keys: Vec<String> = passwords.chain(required).collect();
-        self.stand_ins.extend(
-            keys.iter().map(|key| (format!("the value {key} of the chart {chart}"), place.clone())),
-        );
+        let untested_reason = installed.reason_to_stay_untested(release);
         let mut remarks = Vec::new();
-        if !keys.is_empty() && doubt.is_none() {
+
+        let keys = installed.stand_in_keys(release);
+        for key in &keys {
+            self.stand_ins.insert(format!("the value {key} of the chart {chart}"), place.clone());
+        }
+        if !keys.is_empty() && untested_reason.is_none() {
             remarks.push(format!(
                 "the chart {chart} got a stand-in for {}, which no file sets",
                 keys.join(", ")
             ));
         }
+
+        let switched_off = prepared.chart.pending().join(", ");
         if !switched_off.is_empty() {
             remarks.push(format!(
                 "an empty chart is the stand-in for each dependency that is switched off: \
                  {switched_off}"
             ));
         }
+
         for file in &prepared.left_out {
             remarks.push(format!("{} {}", file.display(), ignore::LEFT_OUT));
             self.referred.extend(ignore::gitignores(file, prepared.trust.root()));
-            self.stand_ins.insert(
-                format!(
-                    "the file {} of the chart {chart}",
-                    file.file_name().unwrap_or_default().display()
-                ),
-                place.clone(),
-            );
+            let name = file.file_name().unwrap_or_default().display();
+            self.stand_ins.insert(format!("the file {name} of the chart {chart}"), place.clone());
         }
+
         if !remarks.is_empty() && has_server(set) {
-            remarks.into_iter().for_each(|words| set.remark(place.clone(), words));
+            for remark in remarks {
+                set.remark(place.clone(), remark);
+            }
         }
         self.installed.push(installed);
-        doubt
+        untested_reason
     }
 
     /// Renders a chart that no file declares.
@@ -184,9 +251,12 @@ impl Releases {
         release: &Release,
         options: &LoadOptions,
     ) -> Result<ManifestSet, String> {
-        let (installed, mut set) = Installed::of(release, None, options).await?;
+        let (installed, mut set) = Installed::render(release, None, options).await?;
         let subject = format!("chart {}", installed.prepared.chart.name());
-        if let Some(reason) = self.add(installed, release, &mut set).filter(|_| has_server(&set)) {
+
+        if let Some(reason) = self.add(installed, release, &mut set)
+            && has_server(&set)
+        {
             self.untested.push(Untested {
                 needs_operator: false,
                 subject,
@@ -214,132 +284,121 @@ impl Releases {
         self.secrets.append(&mut other.secrets);
     }
 
-    /// Fills in the Flux variables of a folder.
+    /// Substitutes the Flux variables of a folder in its objects.
     pub(in crate::manifest) fn substitute(
         &mut self,
         folder: &Folder,
         objects: &mut [Object],
     ) -> Result<(), ManifestError> {
         self.secrets.extend_from_slice(&folder.variables.secrets);
-        objects.iter_mut().try_for_each(|object| {
-            folder
-                .variables
-                .substitute(object, &mut self.unresolved)
-                .map_err(|refused| refused.at(object.place.clone()))
-        })
+        for object in objects {
+            let result = folder.variables.substitute(object, &mut self.unresolved);
+            result.map_err(|refused| refused.at(object.place.clone()))?;
+        }
+        Ok(())
     }
 
-    /// How many charts were rendered.
+    /// Returns how many charts were rendered.
     pub(in crate::manifest) fn count(&self) -> usize {
         self.installed.len()
     }
 
-    /// The objects of each chart after the first `known` ones that has a wanted object. Those of a
-    /// pulled chart are placed on its declaration, from where their paths are resolved.
+    /// Returns the objects of each chart that has a wanted object, skipping the first `known`
+    /// charts.
+    ///
+    /// The objects of a pulled chart are located at its declaration, because the paths in them are
+    /// resolved from there.
     pub(in crate::manifest) fn rendered_after(
         &self,
         known: usize,
         is_wanted: fn(&Object) -> bool,
     ) -> Vec<Vec<Object>> {
-        let placed = |installed: &Installed| {
-            let in_tree = |object: &Object| match installed
-                .place
-                .as_ref()
-                .filter(|_| !object.place.file.under(installed.prepared.trust.root()).is_file())
-            {
-                Some(place) => Object::made(object.json.clone(), place.clone()),
-                None => object.clone(),
-            };
-            installed.objects.iter().map(in_tree).collect()
-        };
         self.installed[known..]
             .iter()
             .filter(|installed| installed.objects.iter().any(is_wanted))
-            .map(placed)
+            .map(Installed::objects_located_in_checkout)
             .collect()
     }
 
-    /// Makes the passwords among the values known to a redactor.
+    /// Registers the passwords among the values with a redactor.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor) {
         redactor.objects(&self.secrets);
         for Installed { prepared, .. } in &self.installed {
             redactor.objects(&prepared.all_values());
-            prepared.set.iter().for_each(|set| set.teach_secrets(redactor));
+            for set in &prepared.set {
+                set.teach_secrets(redactor);
+            }
         }
     }
 
-    /// The user's values of each chart, as text.
+    /// Returns the user's values of each chart as texts. The flag is true for a `--set-string`.
     pub(crate) fn values(&self) -> Vec<Vec<(String, bool)>> {
-        let of_chart = |Installed { prepared, .. }: &Installed| {
-            let files = prepared.values.iter().map(|object| (object.json.to_string(), false));
-            files.chain(prepared.set.iter().map(|set| (set.text.clone(), set.is_string))).collect()
-        };
-        self.installed.iter().map(of_chart).collect()
+        self.installed.iter().map(Installed::value_texts).collect()
     }
 
-    /// The lines of those values and of their declarations, to which findings point.
+    /// Returns the lines of the user's values and of the declarations. Findings point to these.
     pub(crate) fn places_of_values(&self) -> impl Iterator<Item = &Place> {
-        self.installed.iter().flat_map(|Installed { prepared, place, .. }| {
-            let files = prepared
-                .values
-                .iter()
-                .flat_map(|object| object.places.values().chain([&object.place]));
-            files.chain(prepared.set.iter().flat_map(|set| &set.place)).chain(place)
-        })
+        self.installed.iter().flat_map(Installed::value_places)
     }
 
-    /// Where files of values have a second document.
+    /// Returns the locations at which values files have a second YAML document.
     pub(crate) fn second_documents(&self) -> impl Iterator<Item = &Place> {
         self.installed.iter().flat_map(|installed| &installed.prepared.second_documents)
     }
 
-    /// Adds the declared charts to `all`. `beside` has the other objects of their set.
+    /// Renders the declared charts and adds their objects to `target`. `beside` has the other
+    /// objects of the set that has the declarations.
     pub(in crate::manifest) async fn install_declared(
         &mut self,
-        declared: &[&Declared],
+        declarations: &[&Declared],
         beside: &[Object],
-        all: &mut ManifestSet,
+        target: &mut ManifestSet,
         options: &LoadOptions,
     ) {
-        let render = |index: usize| async move {
-            match &declared[index].installs {
-                Ok(Installs::Chart(release)) => {
-                    Some(Installed::of(release, Some(declared[index].place.clone()), options).await)
+        let results: Vec<_> = stream::iter(0..declarations.len())
+            .map(|index: usize| render_declared(declarations[index], options))
+            .buffered(MAX_CONCURRENT_RELEASES)
+            .collect()
+            .await;
+
+        for (declared, result) in declarations.iter().zip(results) {
+            let Some(result) = result else { continue };
+            let result = result
+                .and_then(|(installed, set)| Ok((installed, Self::without_clash(set, target)?)));
+
+            match result {
+                Ok((installed, set)) => self.add_declared(declared, installed, set, beside, target),
+                Err(reason) if !reason.contains(CLASH) && runs_no_redis(declared, options) => {
+                    self.leave_out_without_redis(declared, beside, &reason, target);
                 }
-                Ok(Installs::Manifests(..)) => None,
-                Err(reason) => Some(Err(reason.clone())),
-            }
-        };
-        let results: Vec<_> =
-            stream::iter(0..declared.len()).map(render).buffered(AT_ONCE).collect().await;
-        for (declared, result) in declared.iter().zip(results) {
-            let result = result.map(|result| {
-                result.and_then(|(installed, set)| Ok((installed, Self::without_clash(set, all)?)))
-            });
-            match (result, &declared.installs) {
-                (Some(Ok((installed, mut set))), Ok(Installs::Chart(release))) => {
-                    if let Some(reason) = self.add(installed, release, &mut set) {
-                        self.record(declared, beside, &reason, has_server(&set), all);
-                    }
-                    self.owned.extend(declared.owned(&set.objects, &[]));
-                    all.append(set);
-                }
-                (Some(Err(reason)), Ok(Installs::Chart(release)))
-                    if !reason.contains(CLASH)
-                        && release.runs_no_redis(
-                            &declared.name,
-                            &options.charts,
-                            options.root(),
-                        ) =>
-                {
-                    self.record(declared, beside, &reason, false, all);
-                }
-                (Some(Err(reason)), _) => self.leave_out(declared, beside, &reason, all),
-                _ => {}
+                Err(reason) => self.leave_out(declared, beside, &reason, target),
             }
         }
     }
 
+    /// Stores a declared chart that was rendered, and adds its objects to `target`.
+    fn add_declared(
+        &mut self,
+        declared: &Declared,
+        installed: Installed,
+        mut set: ManifestSet,
+        beside: &[Object],
+        target: &mut ManifestSet,
+    ) {
+        let Ok(Installs::Chart(release)) = &declared.installs else { return };
+        if let Some(reason) = self.add(installed, release, &mut set) {
+            if has_server(&set) {
+                self.untested.push(untested_release(declared, beside, &reason));
+            } else {
+                self.leave_out_without_redis(declared, beside, &reason, target);
+            }
+        }
+
+        self.owned.extend(declared.owned(&set.objects, &[]));
+        target.append(set);
+    }
+
+    /// Records a release whose folder cannot be read or built.
     pub(in crate::manifest) fn leave_out_folder(
         &mut self,
         declared: &Declared,
@@ -348,7 +407,8 @@ impl Releases {
         reason: &str,
         set: &mut ManifestSet,
     ) {
-        let remedy = if folder.overlay.is_empty() || reason.contains("; ") {
+        let has_remedy = reason.contains("; ");
+        let remedy = if folder.overlay.is_empty() || has_remedy {
             ""
         } else {
             "; correct the folder or what this declaration changes in it"
@@ -366,70 +426,91 @@ impl Releases {
         reason: &str,
         set: &mut ManifestSet,
     ) {
-        let mut paths = declared
-            .paths()
-            .into_iter()
-            .chain(declared.folder().into_iter().flat_map(Folder::files));
+        let folder_files = declared.folder().into_iter().flat_map(Folder::files);
+        let mut paths = declared.paths().into_iter().chain(folder_files);
         let may_have_redis = declared.suggests_redis
             || reason.contains(CLASH)
             || paths.any(|path| has_redis_below(&path, &declared.root));
-        self.record(declared, beside, reason, may_have_redis, set);
+
+        if may_have_redis {
+            self.untested.push(untested_release(declared, beside, reason));
+        } else {
+            self.leave_out_without_redis(declared, beside, reason, set);
+        }
     }
 
-    fn record(
+    fn leave_out_without_redis(
         &mut self,
         declared: &Declared,
         beside: &[Object],
         reason: &str,
-        may_have_redis: bool,
         set: &mut ManifestSet,
     ) {
-        let (subject, place) = (declared.subject(), declared.place.clone());
-        let untested = Untested {
-            needs_operator: false,
-            subject: subject.clone(),
-            place: place.clone(),
-            reason: reason.into(),
-            fingerprint: declared.fingerprint(beside),
-        };
-        if may_have_redis {
-            self.untested.push(untested);
-        } else {
-            self.left_out.push(untested);
-            set.remark(place, format!("{subject} shows no Redis and is left out: {reason}"));
-        }
+        self.left_out.push(untested_release(declared, beside, reason));
+
+        let subject = declared.subject();
+        let remark = format!("{subject} shows no Redis and is left out: {reason}");
+        set.remark(declared.place.clone(), remark);
     }
 
+    /// Whether a release is untested because its Redis would replace that of another release.
     pub(crate) fn has_clash(&self) -> bool {
-        self.untested.iter().any(|one| one.reason.contains(CLASH))
+        self.untested.iter().any(|untested| untested.reason.contains(CLASH))
     }
 
-    /// Refuses a release whose Redis would replace another one, as with two environments in one
-    /// folder.
+    /// Returns the objects of a release, unless its Redis would replace an earlier one. That
+    /// happens when one folder has two environments.
     pub(in crate::manifest) fn without_clash(
         set: ManifestSet,
         earlier: &ManifestSet,
     ) -> Result<ManifestSet, String> {
-        let mut workloads = Roles::of(&set).redis.into_iter().map(|redis| redis.server.id.workload);
-        let is_taken = |key: &_| {
-            earlier.get(key).is_some()
-                && set
-                    .objects
-                    .iter()
-                    .any(|new| earlier.get(&new.key()).is_none_or(|old| old.json != new.json))
-        };
-        match workloads.find(is_taken) {
-            Some(key) => Err(format!(
-                "{CLASH} {} {}; test this file or its folder by itself",
-                key.kind, key.name
-            )),
-            None => Ok(set),
+        for redis in Roles::of(&set).redis {
+            let workload = redis.server.id.workload;
+            if earlier.get(&workload).is_some() && adds_or_changes_objects(&set, earlier) {
+                return Err(format!(
+                    "{CLASH} {} {}; test this file or its folder by itself",
+                    workload.kind, workload.name
+                ));
+            }
         }
+        Ok(set)
     }
+}
+
+/// Renders the chart of a declaration. `None` if it declares a folder of manifests instead.
+async fn render_declared(
+    declared: &Declared,
+    options: &LoadOptions,
+) -> Option<Result<(Installed, ManifestSet), String>> {
+    match &declared.installs {
+        Ok(Installs::Chart(release)) => {
+            Some(Installed::render(release, Some(declared.place.clone()), options).await)
+        }
+        Ok(Installs::Manifests(..)) => None,
+        Err(reason) => Some(Err(reason.clone())),
+    }
+}
+
+/// Whether it is clear without rendering that a declared chart runs no Redis.
+fn runs_no_redis(declared: &Declared, options: &LoadOptions) -> bool {
+    let Ok(Installs::Chart(release)) = &declared.installs else { return false };
+    release.runs_no_redis(&declared.name, &options.charts, options.root())
+}
+
+fn untested_release(declared: &Declared, beside: &[Object], reason: &str) -> Untested {
+    Untested {
+        needs_operator: false,
+        subject: declared.subject(),
+        place: declared.place.clone(),
+        reason: reason.into(),
+        fingerprint: declared.fingerprint(beside),
+    }
+}
+
+fn adds_or_changes_objects(set: &ManifestSet, earlier: &ManifestSet) -> bool {
+    set.objects.iter().any(|new| earlier.get(&new.key()).is_none_or(|old| old.json != new.json))
 }
 
 fn has_server(set: &ManifestSet) -> bool {
     Roles::of(set).servers().next().is_some()
 }
-
-const CLASH: &str = "another release has the same";

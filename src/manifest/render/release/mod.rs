@@ -1,5 +1,9 @@
 //! Helm releases: what the command line, Flux, Argo CD, helmfile and kustomize declare, and the
 //! objects that Helm makes of it.
+//!
+//! There is one reader for each of these tools. Each turns a declaration into a [`Release`], which
+//! is a chart with its values. [`Releases`] renders them with `helm template` and keeps the
+//! results.
 
 mod argo;
 mod budget;
@@ -52,7 +56,7 @@ pub(in crate::manifest) use kustomize::read as of_kustomization;
 pub(crate) use ownership::{Owned, Owner, Removal};
 pub(crate) use render::SECOND_DOCUMENT;
 pub(in crate::manifest) use repository::files_with_variables;
-use serde_json::json;
+use serde_json::{Value, json};
 pub(in crate::manifest) use source_ignore::SOURCE_IGNORE;
 pub(super) use stand_ins::MARKER;
 use std::path::{Path, PathBuf};
@@ -60,39 +64,39 @@ pub(crate) use values::{Change, Proven, Searches};
 use values::{Set, Values};
 
 /// Subfolders of a chart with one values file per environment.
-const ENVIRONMENTS: [&str; 4] = ["values", "env", "envs", "environments"];
+const ENVIRONMENT_FOLDERS: [&str; 4] = ["values", "env", "envs", "environments"];
 
-/// What the command line says about every release of the run.
+/// The Helm options of the command line. They apply to every release of the run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ChartOptions {
+    /// The files of `--values`.
     pub(crate) values: Vec<PathBuf>,
+    /// The arguments of `--set`.
     pub(crate) set: Vec<String>,
-    /// These three are for a chart that no file declares.
+    /// The version of a chart that no file declares.
     pub(crate) version: Option<String>,
+    /// The release name for a chart that no file declares.
     pub(crate) name: Option<String>,
+    /// The namespace for a chart that no file declares.
     pub(crate) namespace: Option<String>,
-    /// The declared releases to render; all if empty.
+    /// The names of the declared releases to render. If it is empty, all are rendered.
     pub(crate) only: Vec<String>,
-    /// The same for `gate`, which also names those within a release.
+    /// Like `only`, but for `gate`, which also names the releases that are nested in a release.
     pub(crate) rendered: Vec<String>,
     /// Manifests that may hold the ConfigMaps and Secrets of `valuesFrom`.
     pub(crate) with: Vec<PathBuf>,
     pub(crate) offline: bool,
-    /// Where pulled charts are kept.
+    /// The folder in which pulled charts are kept.
     pub(crate) cache: Option<PathBuf>,
-    /// Gets the secrets among `set` when a chart is rendered.
+    /// Collects the secrets among the `--set` arguments whenever a chart is rendered.
     pub(crate) secrets: GivenSecrets,
 }
 
 impl ChartOptions {
-    /// Makes the passwords in the files of `--values` known to a redactor. A file that cannot be
-    /// read gave no chart a value.
+    /// Registers the passwords in the `--values` files with a redactor. A file that cannot be read
+    /// is skipped, because no chart got a value from it.
     pub(crate) fn teach_secrets(&self, redactor: &Redactor, root: &Root) {
-        let values: Vec<_> = self
-            .values
-            .iter()
-            .filter_map(|file| yaml::embedded(&files::read_text(file, root).ok()?))
-            .collect();
+        let values: Vec<_> = self.values.iter().filter_map(|file| read_yaml(file, root)).collect();
         redactor.objects(&values);
     }
 
@@ -101,7 +105,7 @@ impl ChartOptions {
     }
 }
 
-/// A chart with its values.
+/// A chart with its values, before anything is pulled or rendered.
 #[derive(Clone, Debug)]
 pub(in crate::manifest) struct Release {
     /// Default: the chart's name.
@@ -110,20 +114,21 @@ pub(in crate::manifest) struct Release {
     source: Source,
     /// Later ones override earlier ones.
     values: Vec<Values>,
-    /// They override all `values`.
+    /// Single values in the syntax of `--set`. They override all `values`.
     set: Vec<Set>,
-    /// The first of `values` take the place of the chart's `values.yaml`.
+    /// Whether the first entries of `values` replace the chart's `values.yaml`.
     replaces_defaults: bool,
-    /// Its tool applies what `helm template` prints, so an installation and an upgrade are alike.
+    /// Whether the deployment tool applies the output of `helm template`. An installation and an
+    /// upgrade are then alike.
     is_templated: bool,
-    /// Its tool is told to leave Secrets as they are in the cluster.
+    /// Whether the deployment tool is configured to leave the Secrets in the cluster unchanged.
     keeps_secrets: bool,
-    /// It names a source of values that the checkout lacks.
+    /// Whether the declaration names a source of values that is not in the checkout.
     may_get_more: bool,
     post_renderers: Vec<Overlay>,
 }
 
-/// Where a chart is.
+/// The location of a chart.
 #[derive(Clone, Debug)]
 enum Source {
     /// A folder or an archive.
@@ -131,6 +136,7 @@ enum Source {
     Remote(Remote),
 }
 
+/// A chart in a Helm repository or an OCI registry.
 #[derive(Clone, Debug, Default)]
 struct Remote {
     /// A URL, or a name from `helm repo list`.
@@ -138,12 +144,12 @@ struct Remote {
     name: String,
     /// A version or a range; empty for the newest.
     version: String,
-    /// The OCI registry has no TLS.
+    /// Whether the OCI registry has no TLS.
     plain_http: bool,
 }
 
 impl Remote {
-    /// The chart that the last part of a reference names.
+    /// Splits a reference such as `bitnami/redis`. Its last part is the name of the chart.
     fn at(reference: &str, version: &str) -> Self {
         let (repository, name) = reference.rsplit_once('/').unwrap_or(("", reference));
         Self {
@@ -155,49 +161,62 @@ impl Remote {
     }
 }
 
-/// Whether Helm would fetch a chart for a name that is no path. `repo/chart` is one if it has a
-/// version or Helm knows the repository.
+/// Whether Helm would fetch a chart for a name that is not a path. This holds for a URL, and for
+/// `repo/chart` if a version is given or Helm knows the repository.
 pub(crate) fn is_chart_reference(name: &str, has_version: bool, root: &Root) -> bool {
-    let is_in_repository = |(repository, chart): (&str, &str)| {
-        !chart.contains('/')
-            && !repository.is_empty()
-            && !Path::new(repository).under(root).exists()
-            && (has_version || fetch::knows(repository))
-    };
-    ["oci://", "http://", "https://"].iter().any(|scheme| name.starts_with(scheme))
-        || name.split_once('/').is_some_and(is_in_repository)
+    if ["oci://", "http://", "https://"].iter().any(|scheme| name.starts_with(scheme)) {
+        return true;
+    }
+
+    let Some((repository, chart)) = name.split_once('/') else { return false };
+    let has_two_parts = !chart.contains('/') && !repository.is_empty();
+    if !has_two_parts || Path::new(repository).under(root).exists() {
+        return false;
+    }
+    has_version || fetch::knows(repository)
 }
 
-/// Whether the name or the folder of a file says that it holds values for a chart.
+/// Whether the name or the folder of a file suggests that it holds values for a chart.
 pub(in crate::manifest) fn is_values_file(file: &Path, root: &Root) -> bool {
     let stem = file.file_stem().unwrap_or_default().to_string_lossy();
-    stem.split(['-', '.', '_']).any(|word| word == "values")
+    has_word_values(&stem)
         || file.with_file_name("").ends_with("values")
         || chart_of_values(file, root).is_some()
 }
 
-/// The chart for which a file has the values of one environment, such as `values-prod.yaml` or
-/// `envs/prod.yaml`.
+/// Returns the folder of the chart for which a file has the values of one environment, such as
+/// `values-prod.yaml` or `envs/prod.yaml`. `None` for any other file.
 pub(in crate::manifest) fn chart_of_values<'f>(file: &'f Path, root: &Root) -> Option<&'f Path> {
-    let (folder, stem) = (
-        file.parent().filter(|_| files::is_manifest_name(file))?,
-        file.file_stem()?.to_string_lossy(),
-    );
-    let is_values = stem != "values"
-        && stem != "values.schema"
-        && stem.split(['-', '.', '_']).any(|word| word == "values");
-    let chart = if ENVIRONMENTS.iter().any(|name| folder.ends_with(name)) {
+    if !files::is_manifest_name(file) {
+        return None;
+    }
+    let folder = file.parent()?;
+    let stem = file.file_stem()?.to_string_lossy();
+
+    let is_values_variant = stem != "values" && stem != "values.schema" && has_word_values(&stem);
+    let chart = if ENVIRONMENT_FOLDERS.iter().any(|name| folder.ends_with(name)) {
         folder.parent()?
+    } else if is_values_variant {
+        folder
     } else {
-        Some(folder).filter(|_| is_values)?
+        return None;
     };
-    let is_manifest = || {
-        files::read_text(file, root)
-            .ok()
-            .and_then(|text| yaml::embedded(&text))
-            .is_some_and(|json| json["apiVersion"].is_string())
-    };
-    (chart.join("Chart.yaml").under(root).is_file() && !is_manifest()).then_some(chart)
+    if !chart.join("Chart.yaml").under(root).is_file() {
+        return None;
+    }
+
+    let is_manifest = read_yaml(file, root).is_some_and(|json| json["apiVersion"].is_string());
+    if is_manifest { None } else { Some(chart) }
+}
+
+fn has_word_values(file_stem: &str) -> bool {
+    file_stem.split(['-', '.', '_']).any(|word| word == "values")
+}
+
+/// `None` if the file cannot be read or is not YAML.
+fn read_yaml(file: &Path, root: &Root) -> Option<Value> {
+    let text = files::read_text(file, root).ok()?;
+    yaml::embedded(&text)
 }
 
 impl Release {
@@ -216,7 +235,7 @@ impl Release {
         }
     }
 
-    /// The release of a chart that no file declares.
+    /// Creates the release of a chart that no file declares.
     fn undeclared(source: Source, options: &ChartOptions) -> Self {
         Self {
             name: options.name.clone(),
@@ -229,99 +248,116 @@ impl Release {
         Self::undeclared(Source::Local(chart.to_owned()), options)
     }
 
-    /// The folders of a chart and of its dependencies in the tree.
+    /// Returns the folders of a chart and of its dependencies in the checkout.
     pub(in crate::manifest) fn folders_of(chart: &Path, root: &Root) -> Vec<PathBuf> {
         Self::of(Source::Local(chart.to_owned())).paths(root).collect()
     }
 
-    /// The release that a path names by itself: a remote chart, an archive, or a chart with the
-    /// values of one environment.
+    /// Returns the release that a path stands for by itself: a chart with the values of one
+    /// environment, an archive, or a remote chart. `None` for any other path.
     pub(in crate::manifest) fn named(
         path: &Path,
         options: &ChartOptions,
         root: &Root,
     ) -> Option<Self> {
-        let (name, version) = (path.to_str()?, options.version.as_deref());
-        if let Some(chart) = chart_of_values(path, root).filter(|_| path.under(root).is_file()) {
+        let name = path.to_str()?;
+        let on_disk = path.under(root);
+
+        if let Some(chart) = chart_of_values(path, root)
+            && on_disk.is_file()
+        {
             return Some(Self {
                 values: vec![Values::File(path.to_owned())],
                 ..Self::of_folder(chart, options)
             });
-        } else if path.under(root).is_file()
-            && [".tgz", ".tar.gz"].iter().any(|end| name.ends_with(end))
-        {
+        }
+
+        if on_disk.is_file() && [".tgz", ".tar.gz"].iter().any(|suffix| name.ends_with(suffix)) {
             return Some(Self::of_folder(path, options));
         }
-        let is_remote =
-            !path.under(root).exists() && is_chart_reference(name, version.is_some(), root);
-        is_remote.then(|| {
-            Self::undeclared(Source::Remote(Remote::at(name, version.unwrap_or_default())), options)
-        })
+
+        let version = options.version.as_deref();
+        if on_disk.exists() || !is_chart_reference(name, version.is_some(), root) {
+            return None;
+        }
+        let remote = Remote::at(name, version.unwrap_or_default());
+        Some(Self::undeclared(Source::Remote(remote), options))
     }
 
-    /// Its chart, if that is in the tree, and its values files.
+    /// Returns the paths of the chart, if it is in the checkout, and of the files with its values.
     pub(in crate::manifest) fn paths(&self, root: &Root) -> impl Iterator<Item = PathBuf> {
-        let chart = if let Source::Local(path) = &self.source {
-            chart::folders(path, root)
-        } else {
-            Vec::new()
+        let chart_folders = match &self.source {
+            Source::Local(path) => chart::folders(path, root),
+            Source::Remote(_) => Vec::new(),
         };
-        let values = self.values.iter().filter_map(|values| match (values, &self.source) {
+        let values_files = self.values.iter().filter_map(|values| self.file_with(values));
+        chart_folders.into_iter().chain(values_files).map(|path| files::normal(&path))
+    }
+
+    /// Returns the file in which these values are written. `None` if it is in a remote chart.
+    fn file_with(&self, values: &Values) -> Option<PathBuf> {
+        match (values, &self.source) {
             (Values::File(file), _) => Some(file.clone()),
             (Values::Inline(object), _) => Some(object.place.file.to_path_buf()),
             (Values::OfChart(file), Source::Local(chart)) => Some(chart.join(file)),
             (Values::OfChart(_), Source::Remote(_)) => None,
-        });
-        chart.into_iter().chain(values).map(|path| files::normal(&path))
+        }
     }
 
-    /// Whether a chart that is not in the tree shows that it runs no Redis: it installs an
-    /// operator, or its values turn each Redis off.
+    /// Whether it is clear without the chart that a remote chart runs no Redis: it installs an
+    /// operator, or the user's values turn each Redis off.
     fn runs_no_redis(&self, declared_as: &str, options: &ChartOptions, root: &Root) -> bool {
-        let Source::Remote(Remote { name, .. }) = &self.source else { return false };
-        let mut all = json!({});
-        for source in
-            self.values.iter().cloned().chain(options.values.iter().cloned().map(Values::File))
-        {
+        let Source::Remote(Remote { name: chart_name, .. }) = &self.source else { return false };
+        let Some(mut user_values) = self.read_user_values(options, root) else { return false };
+
+        if mentions_redis(chart_name) && chart_name.ends_with("-operator") {
+            return true;
+        }
+
+        // A key such as `redis-ha` may be only one of the chart's ways to run Redis.
+        let has_redis_key = values::leaves(&user_values)
+            .keys()
+            .any(|at| at.to_lowercase().split('/').any(is_redis));
+        values::without_absent_redis(&mut user_values);
+
+        let image = user_values["image"].to_string();
+        let names = [chart_name.as_str(), declared_as, image.as_str()];
+        let is_named_for_redis = names.into_iter().any(mentions_redis);
+        has_redis_key && !is_named_for_redis && below_redis(&user_values).is_empty()
+    }
+
+    /// Merges the values of the release and of the command line, without loading the chart. `None`
+    /// if a values file cannot be read or is inside the chart.
+    fn read_user_values(&self, options: &ChartOptions, root: &Root) -> Option<Value> {
+        let from_command_line = options.values.iter().cloned().map(Values::File);
+        let mut user_values = json!({});
+        for source in self.values.iter().cloned().chain(from_command_line) {
             match source {
-                Values::Inline(object) => values::lay_over(&mut all, [&object]),
+                Values::Inline(object) => values::lay_over(&mut user_values, [&object]),
                 Values::File(file) => {
-                    match files::read_text(&file, root)
-                        .ok()
-                        .and_then(|text| values::documents(&text, &Place::default()).ok())
-                    {
-                        Some(documents) => values::lay_over(&mut all, &documents),
-                        None => return false,
-                    }
+                    let text = files::read_text(&file, root).ok()?;
+                    let documents = values::documents(&text, &Place::default()).ok()?;
+                    values::lay_over(&mut user_values, &documents);
                 }
-                Values::OfChart(_) => return false,
+                Values::OfChart(_) => return None,
             }
         }
-        values::lay_over(
-            &mut all,
-            &self.all_set(options).iter().map(Set::document).collect::<Vec<_>>(),
-        );
-        // A key such as `redis-ha` may be only one of the chart's ways to run Redis.
-        let named_one =
-            values::leaves(&all).keys().any(|at| at.to_lowercase().split('/').any(is_redis));
-        values::without_absent_redis(&mut all, true);
-        let is_named = [name.as_str(), declared_as, all["image"].to_string().as_str()]
-            .into_iter()
-            .any(mentions_redis);
-        mentions_redis(name) && name.ends_with("-operator")
-            || named_one && !is_named && below_redis(&all).is_empty()
+
+        let set_documents: Vec<_> = self.all_set(options).iter().map(Set::document).collect();
+        values::lay_over(&mut user_values, &set_documents);
+        Some(user_values)
     }
 
-    /// Its `--set`, and then those of the command line.
+    /// Returns the `--set` values of the release, followed by those of the command line.
     fn all_set(&self, options: &ChartOptions) -> Vec<Set> {
-        self.set
-            .iter()
-            .cloned()
-            .chain(options.set.iter().flat_map(|argument| Set::of_argument(argument)))
-            .collect()
+        let mut set_values = self.set.clone();
+        for argument in &options.set {
+            set_values.extend(Set::of_argument(argument));
+        }
+        set_values
     }
 
-    /// Where an error about an undeclared chart points to.
+    /// Returns the location to show in an error about an undeclared chart.
     pub(in crate::manifest) fn place(&self, root: &Root) -> Place {
         Place::of_file(match &self.source {
             Source::Local(path) if path.under(root).is_file() => files::normal(path),

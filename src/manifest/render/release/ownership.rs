@@ -1,4 +1,8 @@
-//! Which release applies an object, and when Helm, Flux or Argo CD deletes it.
+//! Works out which release applies an object, and when Helm, Flux or Argo CD deletes it.
+//!
+//! `gate` uses this to find out whether a change deletes an object that holds data. A tool deletes
+//! an object when its release is uninstalled, or when the release no longer has it (pruning). Each
+//! tool has annotations that protect an object from this.
 
 use super::{Declared, Installs, Release, Source};
 use crate::{
@@ -11,53 +15,64 @@ use crate::{
 use std::{collections::BTreeSet, fmt};
 
 const CHART_NAME: &str = "chart name";
-const OPTIONS_OF_APPLICATION: &str =
+const ARGO_WITH_SYNC_OPTIONS: &str =
     "Argo CD 3.4 or later, which honours the sync options of the Application";
-const IN_PLACE: &str = "Flux 2.9 or later, which honours `chartNameChangeStrategy`";
+const FLUX_WITH_IN_PLACE_UPDATE: &str =
+    "Flux 2.9 or later, which honours `chartNameChangeStrategy`";
 
-/// A declared release, with all that decides whether its tool deletes what it has applied.
+/// A declared release, with every setting that decides whether its tool deletes its objects.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Owner {
-    /// Of the declaration. Its namespace is empty if it names none.
+    /// The key of the declaration. Its namespace is empty if the declaration names none.
     pub(crate) key: ObjectKey,
-    /// Where it installs; empty for its own cluster.
+    /// The cluster into which it installs; empty for the cluster that has the declaration.
     pub(crate) cluster: String,
     /// `None` for a chart that kustomize only renders.
     tool: Option<Deployer>,
-    /// Deleting the declaration deletes what it has installed.
+    /// Whether deleting the declaration deletes the objects that it has installed.
     cascades: bool,
-    /// It deletes an object that leaves it.
+    /// Whether the tool deletes an object that the release no longer has.
     prunes: bool,
-    /// It does so without a manual sync.
+    /// Whether the tool prunes without a manual sync.
     is_automated: bool,
-    /// Argo CD's options for all its objects.
+    /// The sync options that an Argo CD Application sets for all its objects.
     sync_options: Vec<String>,
-    /// Flux uninstalls a HelmRelease if one of these changes. An empty value is unknown.
-    target: Vec<(&'static str, String)>,
+    /// Flux uninstalls a HelmRelease if one of these settings changes.
+    target: Vec<TargetSetting>,
+    /// Whether a HelmRelease asks for an upgrade in place when the name of its chart changes.
     takes_new_chart_name: bool,
 }
 
-/// The objects that a release applies itself, without those of the releases among them.
+/// One of the settings by which Flux identifies the Helm release of a HelmRelease.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct TargetSetting {
+    /// The name that messages use, such as `release name`.
+    name: &'static str,
+    /// Empty if it is unknown.
+    value: String,
+}
+
+/// The objects that a release applies itself. Those of its nested releases are not included.
 #[derive(Clone, Debug)]
 pub(crate) struct Owned {
     pub(crate) owner: Owner,
     keys: BTreeSet<ObjectKey>,
 }
 
-/// Why a change deletes an object from the cluster.
+/// The deletion of an object from the cluster by a change, and the reason for it.
 #[derive(Clone, Debug)]
 pub(crate) struct Removal {
     pub(crate) why: String,
-    /// The versions of its tool that keep the object.
+    /// The versions of the tool that keep the object. `None` if all versions delete it.
     pub(crate) unless: Option<&'static str>,
-    /// The annotation that would keep it; `None` if no file shows its tool.
+    /// The annotation that would keep the object. `None` if no file shows which tool applies it.
     pub(crate) mark: Option<&'static str>,
-    /// It does not depend on how the manifests are applied.
+    /// Whether the object is deleted however the manifests are applied.
     pub(crate) is_certain: bool,
 }
 
 impl Removal {
-    /// Says it of this object, as a part of a sentence.
+    /// Describes the removal of this object, as a part of a sentence.
     pub(crate) fn of(&self, key: &ObjectKey) -> String {
         let verb = if self.is_certain && self.unless.is_none() { "deletes" } else { "may delete" };
         format!("the change {verb} {key}, because {}", self.why)
@@ -68,7 +83,7 @@ impl Removal {
     }
 }
 
-/// What applies an object to the cluster. Each honours only its own marks.
+/// The tool that applies an object to the cluster. Each tool honours only its own annotations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Deployer {
     Helm,
@@ -76,48 +91,76 @@ enum Deployer {
     ArgoCd,
 }
 
-/// What a change takes out of the manifests.
+/// Whether a change takes a single object or a whole release out of the manifests.
 #[derive(Clone, Copy)]
-enum Removed {
+enum RemovalScope {
     Object,
     Release,
 }
 
 impl Deployer {
-    /// The labels and annotations that keep an object, the usual one first.
-    fn marks(self, removed: Removed) -> &'static [&'static str] {
-        const OF_HELM: &str = "helm.sh/resource-policy: keep";
-        match (self, removed) {
-            (Self::Helm, _) => &[OF_HELM],
+    fn for_kind(declaration_kind: &str) -> Option<Self> {
+        match declaration_kind {
+            "Kustomization" => Some(Self::Flux),
+            "Application" => Some(Self::ArgoCd),
+            "chart" => None,
+            _ => Some(Self::Helm),
+        }
+    }
+
+    /// Returns the labels and annotations that protect an object, the usual one first.
+    fn protections(self, scope: RemovalScope) -> &'static [&'static str] {
+        const HELM_KEEP: &str = "helm.sh/resource-policy: keep";
+        match (self, scope) {
+            (Self::Helm, _) => &[HELM_KEEP],
             (Self::Flux, _) => &[
                 "kustomize.toolkit.fluxcd.io/prune: disabled",
                 "kustomize.toolkit.fluxcd.io/reconcile: disabled",
                 "kustomize.toolkit.fluxcd.io/ssa: Ignore",
             ],
-            (Self::ArgoCd, Removed::Object) => &["argocd.argoproj.io/sync-options: Prune=false"],
-            (Self::ArgoCd, Removed::Release) => {
-                &["argocd.argoproj.io/sync-options: Delete=false", OF_HELM]
+            (Self::ArgoCd, RemovalScope::Object) => {
+                &["argocd.argoproj.io/sync-options: Prune=false"]
+            }
+            (Self::ArgoCd, RemovalScope::Release) => {
+                &["argocd.argoproj.io/sync-options: Delete=false", HELM_KEEP]
             }
         }
     }
 
-    /// The removal, unless the object has a mark against it.
-    fn carries_out(self, removal: Removal, object: &Object, removed: Removed) -> Option<Removal> {
-        let has = |(key, word): (&str, &str)| {
-            let fields =
-                ["annotations"].into_iter().chain((self == Self::Flux).then_some("labels"));
-            let values = fields.filter_map(|field| object.json["metadata"][field][key].as_str());
-            values
-                .flat_map(|text| text.split(','))
-                .any(|part| part.trim().eq_ignore_ascii_case(word))
-        };
-        let marks = self.marks(removed);
-        (!marks.iter().filter_map(|mark| mark.split_once(": ")).any(has))
-            .then(|| Removal { mark: marks.first().copied(), ..removal })
+    /// Returns the removal together with the annotation that would prevent it. `None` if the object
+    /// is protected already.
+    fn unless_protected(
+        self,
+        removal: Removal,
+        object: &Object,
+        scope: RemovalScope,
+    ) -> Option<Removal> {
+        let protections = self.protections(scope);
+        if protections.iter().any(|protection| self.has_protection(object, protection)) {
+            return None;
+        }
+        Some(Removal { mark: protections.first().copied(), ..removal })
+    }
+
+    /// Whether an object has a protection, which is written as `key: value`. Only Flux also reads
+    /// labels.
+    fn has_protection(self, object: &Object, protection: &str) -> bool {
+        let Some((key, wanted)) = protection.split_once(": ") else { return false };
+        let fields: &[&str] =
+            if self == Self::Flux { &["annotations", "labels"] } else { &["annotations"] };
+
+        let metadata = &object.json["metadata"];
+        fields
+            .iter()
+            .filter_map(|field| metadata[*field][key].as_str())
+            .flat_map(|text| text.split(','))
+            .any(|value| value.trim().eq_ignore_ascii_case(wanted))
     }
 }
 
 impl Owner {
+    /// Reads the settings of a declaration. Its `kind` is that of a Flux or Argo CD object,
+    /// `release` for helmfile, or `chart` for kustomize.
     pub(super) fn of(
         kind: &str,
         name: &str,
@@ -126,230 +169,288 @@ impl Owner {
         root: &Root,
     ) -> Self {
         let spec = &declaration.json["spec"];
-        let cascades = match kind {
-            "HelmRelease" | "Kustomization" if spec["suspend"] == true => false,
-            // helmfile uninstalls it for `installed: false`. Otherwise Helm refuses its objects to
-            // another release.
-            "HelmRelease" | "release" => true,
-            "Kustomization" => match spec["deletionPolicy"].as_str() {
-                None | Some("MirrorPrune") => spec["prune"] == true,
-                Some(policy) => policy != "Orphan",
-            },
-            _ => declaration.json["metadata"]["finalizers"]
-                .to_string()
-                .contains("resources-finalizer.argocd.argoproj.io"),
-        };
         let target = match installs {
-            Some(Installs::Chart(release)) if kind == "HelmRelease" => vec![
-                ("release name", release.name.clone().unwrap_or_default()),
-                ("target namespace", release.namespace.clone().unwrap_or_default()),
-                (
-                    "storage namespace",
-                    spec["storageNamespace"]
-                        .as_str()
-                        .filter(|name| *name != declaration.namespace())
-                        .unwrap_or("its own")
-                        .to_owned(),
-                ),
-                (CHART_NAME, chart_name(release, root).unwrap_or_default()),
-            ],
+            Some(Installs::Chart(release)) if kind == "HelmRelease" => {
+                target_settings(declaration, release, root)
+            }
             _ => Vec::new(),
         };
+        let sync_options = list(spec, "/syncPolicy/syncOptions")
+            .iter()
+            .filter_map(|option| option.as_str().map(str::to_owned))
+            .collect();
+
         Self {
             key: ObjectKey {
                 kind: kind.into(),
                 namespace: declaration.namespace().into(),
                 name: name.into(),
             },
-            cluster: cluster(declaration),
-            tool: match kind {
-                "Kustomization" => Some(Deployer::Flux),
-                "Application" => Some(Deployer::ArgoCd),
-                "chart" => None,
-                _ => Some(Deployer::Helm),
-            },
-            cascades,
+            cluster: target_cluster(declaration),
+            tool: Deployer::for_kind(kind),
+            cascades: deletion_cascades(kind, declaration),
             prunes: spec["prune"] != false,
             is_automated: kind != "Application" || spec["syncPolicy"]["automated"]["prune"] == true,
-            sync_options: list(spec, "/syncPolicy/syncOptions")
-                .iter()
-                .filter_map(|option| Some(option.as_str()?.to_owned()))
-                .collect(),
+            sync_options,
             target,
             takes_new_chart_name: spec["upgrade"]["chartNameChangeStrategy"] == "InPlaceUpdate",
         }
     }
 
-    /// Whether both are one declaration. One without a namespace may be in any.
+    /// Whether both are the same declaration. One without a namespace may be in any namespace.
     pub(crate) fn is(&self, other: &Self) -> bool {
-        (&self.key.kind, &self.key.name) == (&other.key.kind, &other.key.name)
+        self.key.kind == other.key.kind
+            && self.key.name == other.key.name
             && may_be_equal(&self.key.namespace, &other.key.namespace)
     }
 
-    /// Why it deletes an object of its own. `now` is the release after the change, `is_dropped`
-    /// says that it no longer has the object, and `of_declaration` why the release above it deletes
-    /// the declaration.
+    /// Returns why a change deletes an object of this release, or `None` if the object stays.
+    ///
+    /// * `successor` is the same release after the change; `None` if it is renamed or removed.
+    /// * `is_dropped` means that the release no longer has the object.
+    /// * `declaration_removal` is why the parent release deletes the declaration, if it does.
     pub(crate) fn deletes(
         &self,
         object: &Object,
-        now: Option<&Self>,
+        successor: Option<&Self>,
         is_dropped: bool,
-        of_declaration: Option<Removal>,
+        declaration_removal: Option<Removal>,
     ) -> Option<Removal> {
         let tool = self.tool?;
-        let with_option = |removal: Removal, option: &str| Removal {
-            unless: removal.unless.or(self
-                .sync_options
-                .iter()
-                .any(|own| own == option)
-                .then_some(OPTIONS_OF_APPLICATION)),
-            ..removal
+        let mut removals: Vec<Removal> = Vec::new();
+
+        if let Some(removal) = self.cascading_deletion(successor, declaration_removal) {
+            removals.extend(tool.unless_protected(removal, object, RemovalScope::Release));
+        }
+        if let Some(successor) = successor {
+            if let Some(removal) = self.reinstallation(successor) {
+                removals.extend(tool.unless_protected(removal, object, RemovalScope::Release));
+            }
+            if is_dropped && let Some(removal) = self.pruning(successor, object) {
+                removals.extend(tool.unless_protected(removal, object, RemovalScope::Object));
+            }
+        }
+
+        // Prefer a removal that does not depend on the version of the tool.
+        removals.into_iter().min_by_key(|removal| removal.unless.is_some())
+    }
+
+    /// Returns the removal that follows if the declaration itself is deleted.
+    fn cascading_deletion(
+        &self,
+        successor: Option<&Self>,
+        declaration_removal: Option<Removal>,
+    ) -> Option<Removal> {
+        if !self.cascades {
+            return None;
+        }
+
+        let removal = match declaration_removal {
+            Some(removal) => removal,
+            None if successor.is_some() => return None,
+            None => Removal::because(format!("{self} is renamed or removed")),
         };
-        let gone = of_declaration.or_else(|| {
-            now.is_none().then(|| Removal::because(format!("{self} is renamed or removed")))
-        });
-        let gone =
-            gone.filter(|_| self.cascades).map(|removal| with_option(removal, "Delete=false"));
-        let uninstalled = gone.into_iter().chain(now.and_then(|now| self.reinstallation(now)));
-        let pruned = now
-            .filter(|_| is_dropped)
-            .and_then(|now| self.pruning(now, object))
-            .map(|removal| with_option(removal, "Prune=false"));
-        uninstalled
-            .filter_map(|removal| tool.carries_out(removal, object, Removed::Release))
-            .chain(pruned.and_then(|removal| tool.carries_out(removal, object, Removed::Object)))
-            .min_by_key(|removal| removal.unless.is_some())
+        Some(self.note_sync_option(removal, "Delete=false"))
     }
 
-    fn pruning(&self, now: &Self, object: &Object) -> Option<Removal> {
-        let is_certain = self.is_automated || now.is_automated;
-        let why = format!(
-            "{self} no longer applies {}{}",
-            object.name(),
-            if is_certain { "" } else { ", and a manual sync may prune it" }
-        );
-        (self.prunes || now.prunes).then(|| Removal { is_certain, ..Removal::because(why) })
+    /// Returns the removal of an object that the release no longer has. `None` if the release
+    /// prunes neither before nor after the change.
+    fn pruning(&self, successor: &Self, object: &Object) -> Option<Removal> {
+        if !self.prunes && !successor.prunes {
+            return None;
+        }
+
+        let is_certain = self.is_automated || successor.is_automated;
+        let caveat = if is_certain { "" } else { ", and a manual sync may prune it" };
+        let why = format!("{self} no longer applies {}{caveat}", object.name());
+        let removal = Removal { is_certain, ..Removal::because(why) };
+        Some(self.note_sync_option(removal, "Prune=false"))
     }
 
-    fn reinstallation(&self, now: &Self) -> Option<Removal> {
-        let ((what, _), _) = self
-            .target
-            .iter()
-            .zip(&now.target)
-            .find(|((_, old), (_, new))| !may_be_equal(old, new))?;
-        let flux = if *what == CHART_NAME { "Flux 2.2 or later" } else { "Flux" };
-        let unless = (*what == CHART_NAME && now.takes_new_chart_name).then_some(IN_PLACE);
-        Some(Removal {
-            unless,
-            ..Removal::because(format!("{flux} uninstalls {self} when its {what} changes"))
-        })
+    /// Notes that a newer Argo CD keeps the object, if the Application has this sync option.
+    fn note_sync_option(&self, mut removal: Removal, option: &str) -> Removal {
+        if removal.unless.is_none() && self.sync_options.iter().any(|own| own == option) {
+            removal.unless = Some(ARGO_WITH_SYNC_OPTIONS);
+        }
+        removal
+    }
+
+    /// Returns the removal that follows if Flux uninstalls the release to install it again.
+    fn reinstallation(&self, successor: &Self) -> Option<Removal> {
+        let mut settings = self.target.iter().zip(&successor.target);
+        let (changed, _) = settings.find(|(old, new)| !may_be_equal(&old.value, &new.value))?;
+
+        let is_chart_name = changed.name == CHART_NAME;
+        let flux = if is_chart_name { "Flux 2.2 or later" } else { "Flux" };
+        let mut removal =
+            Removal::because(format!("{flux} uninstalls {self} when its {} changes", changed.name));
+        if is_chart_name && successor.takes_new_chart_name {
+            removal.unless = Some(FLUX_WITH_IN_PLACE_UPDATE);
+        }
+        Some(removal)
     }
 }
 
-/// `HelmRelease redis`.
+/// Shows the kind and the name, such as `HelmRelease redis`.
 impl fmt::Display for Owner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.key.kind, self.key.name)
     }
 }
 
-fn may_be_equal(one: &str, other: &str) -> bool {
-    one.is_empty() || other.is_empty() || one == other
+/// Compares two names, of which an empty one is unknown and may be anything.
+fn may_be_equal(left: &str, right: &str) -> bool {
+    left.is_empty() || right.is_empty() || left == right
+}
+
+/// Whether deleting a declaration deletes the objects that it has installed.
+fn deletion_cascades(kind: &str, declaration: &Object) -> bool {
+    let spec = &declaration.json["spec"];
+    match kind {
+        "HelmRelease" | "Kustomization" if spec["suspend"] == true => false,
+        // helmfile uninstalls a release for `installed: false`. Otherwise Helm refuses to give its
+        // objects to another release.
+        "HelmRelease" | "release" => true,
+        "Kustomization" => match spec["deletionPolicy"].as_str() {
+            None | Some("MirrorPrune") => spec["prune"] == true,
+            Some(policy) => policy != "Orphan",
+        },
+        _ => {
+            let finalizers = declaration.json["metadata"]["finalizers"].to_string();
+            finalizers.contains("resources-finalizer.argocd.argoproj.io")
+        }
+    }
+}
+
+fn target_settings(helm_release: &Object, release: &Release, root: &Root) -> Vec<TargetSetting> {
+    let storage_namespace = match helm_release.json["spec"]["storageNamespace"].as_str() {
+        Some(namespace) if namespace != helm_release.namespace() => namespace,
+        _ => "its own",
+    };
+
+    let settings = [
+        ("release name", release.name.clone().unwrap_or_default()),
+        ("target namespace", release.namespace.clone().unwrap_or_default()),
+        ("storage namespace", storage_namespace.to_owned()),
+        (CHART_NAME, chart_name(release, root).unwrap_or_default()),
+    ];
+    settings.into_iter().map(|(name, value)| TargetSetting { name, value }).collect()
 }
 
 fn chart_name(release: &Release, root: &Root) -> Option<String> {
     match &release.source {
+        // An OCI reference may end with `@` and a digest.
         Source::Remote(remote) => remote.name.split('@').next().map(str::to_owned),
-        Source::Local(folder) => Some(
-            yaml::embedded(&files::read_text(&folder.join("Chart.yaml"), root).ok()?)?["name"]
-                .as_str()?
-                .to_owned(),
-        ),
+        Source::Local(folder) => {
+            let text = files::read_text(&folder.join("Chart.yaml"), root).ok()?;
+            let metadata = yaml::embedded(&text)?;
+            metadata["name"].as_str().map(str::to_owned)
+        }
     }
 }
 
-fn cluster(declaration: &Object) -> String {
-    const OWN: [&str; 4] = [
+/// Returns the cluster into which a declaration installs; empty for its own cluster.
+fn target_cluster(declaration: &Object) -> String {
+    const OWN_CLUSTER: [&str; 4] = [
         "",
         "in-cluster",
         "https://kubernetes.default.svc",
         "https://kubernetes.default.svc.cluster.local",
     ];
-    let fields = [
+    const CLUSTER_FIELDS: [&str; 4] = [
         "/spec/destination/server",
         "/spec/destination/name",
         "/spec/kubeConfig/secretRef/name",
         "/spec/kubeConfig/configMapRef/name",
     ];
-    let names = fields.into_iter().filter_map(|field| declaration.str_at(field));
-    names
+
+    CLUSTER_FIELDS
+        .into_iter()
+        .filter_map(|field| declaration.str_at(field))
         .map(|name| name.trim_end_matches('/').trim_end_matches(":443"))
-        .find(|name| !OWN.contains(name))
+        .find(|name| !OWN_CLUSTER.contains(name))
         .unwrap_or_default()
         .to_owned()
 }
 
 impl Owned {
-    /// A release without a namespace may install in any.
+    /// Whether the release applies this object. A release without a namespace may install in any.
     pub(crate) fn has(&self, key: &ObjectKey) -> bool {
-        self.keys.contains(key)
-            || self.keys.contains(&ObjectKey { namespace: String::new(), ..key.clone() })
+        self.keys.contains(key) || self.keys.contains(&without_namespace(key))
     }
 }
 
+fn without_namespace(key: &ObjectKey) -> ObjectKey {
+    ObjectKey { namespace: String::new(), ..key.clone() }
+}
+
 impl Object {
-    /// Why it is deleted when it leaves manifests that no file declares. Helm applies a chart; of
-    /// other objects, a mark shows the tool.
+    /// Returns why this object is deleted when it leaves manifests that no file declares as a
+    /// release. `None` if it is protected.
+    ///
+    /// Helm applies the objects of a chart. For other objects the tool is unknown, so a protection
+    /// against either Flux or Argo CD counts.
     pub(crate) fn removal_without_owner(&self) -> Option<Removal> {
-        let by = |tool: Deployer, who: &str| {
-            tool.carries_out(
-                Removal::because(format!("{who} deletes what leaves its files")),
-                self,
-                Removed::Object,
-            )
-        };
         if self.is_of_chart() {
-            return by(Deployer::Helm, "Helm");
+            return self.pruning_by(Deployer::Helm, "Helm");
         }
-        let removal =
-            by(Deployer::Flux, "a pruning apply").and(by(Deployer::ArgoCd, "a pruning apply"))?;
+
+        self.pruning_by(Deployer::Flux, "a pruning apply")?;
+        let removal = self.pruning_by(Deployer::ArgoCd, "a pruning apply")?;
         Some(Removal { mark: None, is_certain: false, ..removal })
     }
 
-    /// Why a new version of it is deleted and created again in the place of `old`.
-    pub(crate) fn recreation(&self, old: &Self) -> Option<Removal> {
-        let annotation =
-            |object: &Self, name: &str| object.json["metadata"]["annotations"][name].to_string();
-        let is_forced = |object: &Self| {
-            ["Force=true", "Replace=true"].iter().all(|option| {
-                annotation(object, "argocd.argoproj.io/sync-options").contains(*option)
-            })
-        };
-        let by_helm = annotation(self, "helm.sh/hook")
-            .contains("upgrade")
-            .then_some("Helm creates a hook again at each upgrade");
-        let by_argo = (is_forced(self) && !is_forced(old))
-            .then_some("Argo CD creates it again with `Force=true,Replace=true`");
-        by_helm.or(by_argo).map(|why| Removal::because(why.into()))
+    fn pruning_by(&self, tool: Deployer, tool_name: &str) -> Option<Removal> {
+        let removal = Removal::because(format!("{tool_name} deletes what leaves its files"));
+        tool.unless_protected(removal, self, RemovalScope::Object)
     }
 
+    /// Returns why `old` is deleted and this version of the object is created in its place. `None`
+    /// if the object is updated in place.
+    pub(crate) fn recreation(&self, old: &Self) -> Option<Removal> {
+        let why = if annotation_json(self, "helm.sh/hook").contains("upgrade") {
+            "Helm creates a hook again at each upgrade"
+        } else if is_force_replaced(self) && !is_force_replaced(old) {
+            "Argo CD creates it again with `Force=true,Replace=true`"
+        } else {
+            return None;
+        };
+        Some(Removal::because(why.into()))
+    }
+
+    /// Whether the object comes from the templates of a Helm chart.
     pub(crate) fn is_of_chart(&self) -> bool {
         self.place.file.iter().any(|part| part == "templates")
     }
 }
 
+fn annotation_json(object: &Object, name: &str) -> String {
+    object.json["metadata"]["annotations"][name].to_string()
+}
+
+fn is_force_replaced(object: &Object) -> bool {
+    let options = annotation_json(object, "argocd.argoproj.io/sync-options");
+    options.contains("Force=true") && options.contains("Replace=true")
+}
+
 impl Declared {
-    /// `nested` is what the releases in its folder install.
+    /// Returns those of the objects that this release applies itself, and not one of the `nested`
+    /// releases in its folder. `None` for a chart that kustomize only renders.
     pub(in crate::manifest) fn owned(&self, objects: &[Object], nested: &[Owned]) -> Option<Owned> {
-        let of_others: BTreeSet<&ObjectKey> = nested.iter().flat_map(|other| &other.keys).collect();
-        let is_own = |key: &ObjectKey| {
-            !of_others.contains(key)
-                && !of_others.contains(&ObjectKey { namespace: String::new(), ..key.clone() })
-        };
-        self.owner.tool.map(|_| Owned {
-            owner: self.owner.clone(),
-            keys: objects.iter().map(Object::key).filter(is_own).collect(),
-        })
+        let applies_objects = self.owner.tool.is_some();
+        if !applies_objects {
+            return None;
+        }
+
+        let nested_keys: BTreeSet<&ObjectKey> =
+            nested.iter().flat_map(|release| &release.keys).collect();
+        let mut keys = BTreeSet::new();
+        for key in objects.iter().map(Object::key) {
+            if !nested_keys.contains(&key) && !nested_keys.contains(&without_namespace(&key)) {
+                keys.insert(key);
+            }
+        }
+        Some(Owned { owner: self.owner.clone(), keys })
     }
 }
 

@@ -1,4 +1,6 @@
 //! Applies the `postRenderers` of a Flux `HelmRelease`.
+//!
+//! Each post-renderer is a part of a kustomization, so kustomize is run on Helm's output.
 
 use crate::{
     base::trust::Trust,
@@ -12,56 +14,72 @@ use crate::{
     },
 };
 use serde_json::json;
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
-/// The objects must not have their default namespace yet. Hooks stay as they are, and keep their
-/// order.
+/// Applies the overlays to the objects of a release, one after the other.
+///
+/// The objects must not have their default namespace yet. Helm hooks are not patched, and keep
+/// their order.
 pub(super) async fn apply(
     overlays: &[Overlay],
     set: &mut ManifestSet,
     trust: &Trust,
 ) -> Result<(), String> {
-    let is_rendered =
-        |object: &Object| object.json["metadata"]["annotations"]["helm.sh/hook"].is_null();
     for overlay in overlays {
-        let Some(first) = set.objects.iter().position(is_rendered) else { break };
-        let objects = set.objects.extract_if(.., |object| is_rendered(object)).collect();
-        let patched = patched(overlay, objects, trust).await?;
+        let Some(first) = set.objects.iter().position(|object| !is_hook(object)) else { break };
+        let objects = set.objects.extract_if(.., |object| !is_hook(object)).collect();
+        let patched = run_kustomize(overlay, objects, trust).await?;
         set.objects.splice(first..first, patched);
     }
     Ok(())
 }
 
-async fn patched(
+fn is_hook(object: &Object) -> bool {
+    !object.json["metadata"]["annotations"]["helm.sh/hook"].is_null()
+}
+
+/// Builds a kustomization that has only these objects and this overlay.
+async fn run_kustomize(
     overlay: &Overlay,
     objects: Vec<Object>,
     trust: &Trust,
 ) -> Result<Vec<Object>, String> {
     let folder = Path::new(".");
-    let mut edited = Kustomization {
+    let mut kustomization = Kustomization {
         folder: folder.into(),
         root: trust.root().clone(),
         object: Object::made(json!({}), overlay.0.place.clone()),
     };
-    overlay.edit(&mut edited);
-    // Flux has no such field here, and kustomize would fetch them.
-    pointer::remove(&mut edited.object.json, "/components");
-    let build = Build { edited: Some(edited), ..Build::of(folder, trust) };
-    let charts =
-        BTreeMap::from([(trust.root().real(folder), ManifestSet { objects, remarks: Vec::new() })]);
+    overlay.edit(&mut kustomization);
+    // A post-renderer of Flux has no `components`, and kustomize would fetch them.
+    pointer::remove(&mut kustomization.object.json, "/components");
+
+    let build = Build { edited: Some(kustomization), ..Build::of(folder, trust) };
+    let rendered = ManifestSet { objects, remarks: Vec::new() };
+    let charts = BTreeMap::from([(trust.root().real(folder), rendered)]);
     let built = match kustomize::render(&build, &charts).await {
         Ok((output, rendered_in)) => {
             build.objects(folder, &output, &rendered_in, charts).map_err(|error| error.to_string())
         }
         Err(ManifestError::Kustomize { words, .. }) => {
-            let objects = charts
-                .values()
-                .flat_map(|set| &set.objects)
-                .filter(|object| object.kind() == "Secret");
-            let words = Quoted::by_documents(objects.map(|object| &object.json)).redacted(&words);
-            Err(format!("{words}; correct the patch"))
+            let message = redact_secrets(&words, &charts);
+            Err(format!("{message}; correct the patch"))
         }
         Err(error) => Err(error.to_string()),
     };
-    built.map(|set| set.objects).map_err(|words| format!("its postRenderers do not apply: {words}"))
+
+    match built {
+        Ok(set) => Ok(set.objects),
+        Err(reason) => Err(format!("its postRenderers do not apply: {reason}")),
+    }
+}
+
+/// Removes the content of the charts' Secrets from an error message of kustomize.
+fn redact_secrets(message: &str, charts: &BTreeMap<PathBuf, ManifestSet>) -> String {
+    let objects = charts.values().flat_map(|set| &set.objects);
+    let secrets = objects.filter(|object| object.kind() == "Secret");
+    Quoted::by_documents(secrets.map(|secret| &secret.json)).redacted(message)
 }

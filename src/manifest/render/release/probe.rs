@@ -1,81 +1,116 @@
-//! Renders a release with other values, so that the result differs from its installation only by
-//! their effect.
+//! Renders a release with changed values, to try them out as a fix.
+//!
+//! The result must differ from the installation only by the effect of those values. Texts that the
+//! chart generates at random are therefore reset to those of the installation.
 
 use super::{
     in_force::InForce,
     values::{Change, Searches, overlay},
 };
-use crate::manifest::{Difference, ManifestSet, Object};
+use crate::manifest::{Difference, ManifestSet};
 use tokio::sync::MutexGuard;
 
 impl<'r> InForce<'r> {
-    /// What earlier searches have found. Scenarios that want the same answer wait for the one that
-    /// searches.
+    /// Locks the results of earlier searches for values of this release. Scenarios that need the
+    /// same result wait here for the scenario that is searching.
     pub(crate) async fn searches(&self) -> MutexGuard<'r, Searches> {
         self.installed.searches.lock().await
     }
 
-    /// The objects with these values; `None` if Helm refuses them, as by the chart's schema, or if
-    /// the time is up.
+    /// Returns the objects that the release has with these changes, from a cache if possible.
+    ///
+    /// `None` if Helm refuses the values, for example because of the chart's schema, or if the time
+    /// budget is used up.
     pub(crate) async fn render(
         &self,
         changes: &[Change],
         searches: &mut Searches,
     ) -> Option<ManifestSet> {
-        let key = overlay(changes).to_string();
-        if !searches.rendered.contains_key(&key) {
+        let cache_key = overlay(changes).to_string();
+        if !searches.rendered.contains_key(&cache_key) {
             let rendered = self.render_again(changes, searches).await;
-            searches.rendered.insert(key.clone(), rendered);
+            searches.rendered.insert(cache_key.clone(), rendered);
         }
-        searches.rendered[&key].clone()
+        searches.rendered[&cache_key].clone()
     }
 
-    /// The same without the cache.
+    /// Like [`Self::render`], but without the cache.
     pub(crate) async fn render_again(
         &self,
         changes: &[Change],
         searches: &mut Searches,
     ) -> Option<ManifestSet> {
-        let mut set = self.settled(changes, searches).await?;
+        let mut changed = self.render_within_budget(changes, searches).await?;
         if searches.unchanged.is_none() {
-            searches.unchanged = self.settled(&[], searches).await;
+            searches.unchanged = self.render_within_budget(&[], searches).await;
         }
-        let unchanged = searches.unchanged.as_ref()?;
-        for Difference { key, pointer, .. } in self.set.differences(unchanged) {
-            let Some(object) = set.objects.iter_mut().find(|object| object.key() == key) else {
-                continue;
-            };
-            let texts = [self.set.get(&key), unchanged.get(&key), Some(&*object)]
-                .map(|side: Option<&Object>| side?.text_at(&pointer));
-            if let [Some(first), Some(second), Some(new)] = texts {
-                object.set_text(&pointer, without_chance(&first, &second, &new));
-            }
-        }
-        Some(set)
+
+        reset_random_fields(&mut changed, &self.set, searches.unchanged.as_ref()?);
+        Some(changed)
     }
 
-    async fn settled(&self, changes: &[Change], searches: &mut Searches) -> Option<ManifestSet> {
+    async fn render_within_budget(
+        &self,
+        changes: &[Change],
+        searches: &mut Searches,
+    ) -> Option<ManifestSet> {
         if !searches.budget.allows_step() {
             return None;
         }
+
         let mut set = self.installed.prepared.with(changes).await.ok()?;
         set.settle();
         Some(set)
     }
 }
 
-/// `new` with the lines of `first` that differ in a second rendering, such as a generated password.
-fn without_chance(first: &str, second: &str, new: &str) -> String {
-    let name = |line: &str| line.trim().split_once([' ', '=']).map(|(name, _)| name.to_owned());
-    let lines = first.split_inclusive('\n').zip(second.split_inclusive('\n'));
-    let random: Vec<&str> = lines.filter(|(one, other)| one != other).map(|(one, _)| one).collect();
-    if random.iter().any(|line| !line.trim().contains([' ', '"'])) || !first.contains('\n') {
-        return first.to_owned();
+/// Resets the random texts in `changed` to those of the installation. A text is random if it
+/// differs in `repeated`, which was rendered with the same values as `installed`.
+fn reset_random_fields(changed: &mut ManifestSet, installed: &ManifestSet, repeated: &ManifestSet) {
+    for Difference { key, pointer, .. } in installed.differences(repeated) {
+        let Some(object) = changed.objects.iter_mut().find(|object| object.key() == key) else {
+            continue;
+        };
+
+        let text_in = |set: &ManifestSet| set.get(&key)?.text_at(&pointer);
+        if let Some(installed_text) = text_in(installed)
+            && let Some(repeated_text) = text_in(repeated)
+            && let Some(changed_text) = object.text_at(&pointer)
+        {
+            let text = reset_random_lines(&changed_text, &installed_text, &repeated_text);
+            object.set_text(&pointer, text);
+        }
     }
-    let known = |line| {
-        random.iter().copied().find(|known| {
-            name(known) == name(line) && known.len() == line.len() && !first.contains(line)
-        })
-    };
-    new.split_inclusive('\n').map(|line| known(line).unwrap_or(line)).collect()
+}
+
+/// Returns `changed` with each random line, such as a generated password, taken from `installed`.
+///
+/// The whole of `installed` is returned if it is a single line, or if a random line is a bare word.
+fn reset_random_lines(changed: &str, installed: &str, repeated: &str) -> String {
+    let line_pairs = installed.split_inclusive('\n').zip(repeated.split_inclusive('\n'));
+    let random_lines: Vec<&str> =
+        line_pairs.filter(|(line, other)| line != other).map(|(line, _)| line).collect();
+
+    let has_bare_word = random_lines.iter().any(|line| !line.trim().contains([' ', '"']));
+    if has_bare_word || !installed.contains('\n') {
+        return installed.to_owned();
+    }
+
+    let mut text = String::new();
+    for line in changed.split_inclusive('\n') {
+        match random_lines.iter().find(|random| is_same_setting(random, line)) {
+            Some(random) if !installed.contains(line) => text.push_str(random),
+            _ => text.push_str(line),
+        }
+    }
+    text
+}
+
+/// Whether two lines begin with the same name and have the same length.
+fn is_same_setting(line: &str, other: &str) -> bool {
+    setting_name(line) == setting_name(other) && line.len() == other.len()
+}
+
+fn setting_name(line: &str) -> Option<&str> {
+    line.trim().split_once([' ', '=']).map(|(name, _)| name)
 }

@@ -1,4 +1,8 @@
-//! Gives stable values to what a chart makes at random, so that equal charts give equal objects.
+//! Replaces the texts that a chart generates at random with stable ones, so that equal charts give
+//! equal objects.
+//!
+//! The chart is rendered twice, and a text that differs is random. Each random password or word
+//! gets a replacement of the same length, which is used in every field that has it.
 
 use crate::manifest::{
     Object,
@@ -7,132 +11,187 @@ use crate::manifest::{
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
-/// A text that differs between two renderings.
-struct Field {
-    object: usize,
+/// A value of a Secret counts as random from its start if this many first bytes differ.
+const PASSWORD_PREFIX_LENGTH: usize = 4;
+
+/// A field whose text differs between two renderings.
+struct RandomField {
+    object_index: usize,
     pointer: String,
-    /// The same for this field in every version of the chart.
+    /// Identifies the field. It is the same in every version of the chart.
     seed: String,
     is_secret: bool,
+    /// Whether the object has the text in base64. `first` and `second` are decoded.
     is_encoded: bool,
-    texts: [String; 2],
+    /// The text in the first rendering.
+    first: String,
+    /// The text in the second rendering.
+    second: String,
 }
 
-/// Replaces what differs from a second rendering. Each `generation` has other values. Certificates
-/// and keys stay.
+/// Replaces the texts of `objects` that differ in `again`, a second rendering of the same chart.
+///
+/// Each `generation` gets other replacements. Certificates and keys stay as they are.
 pub(super) fn stabilise(objects: &mut [Object], again: &[Object], generation: u8) {
-    let fields: Vec<Field> = objects
-        .iter()
-        .zip(again)
-        .enumerate()
-        .flat_map(|(index, (one, other))| fields(index, one, other))
-        .collect();
-    let mut stable = BTreeMap::<&str, String>::new();
-    for Field { seed, texts: [first, _], .. } in fields.iter().filter(|field| field.is_password()) {
-        stable.entry(first).or_insert_with(|| made_up(first, &format!("{generation} {seed}")));
+    let mut fields = Vec::new();
+    for (index, (first, second)) in objects.iter().zip(again).enumerate() {
+        fields.extend(random_fields(index, first, second));
     }
-    for Field { seed, texts: [first, second], .. } in &fields {
-        let passwords: Vec<&str> =
-            stable.keys().copied().filter(|known| first.contains(known)).collect();
-        let is_new = |word: &str| {
-            !word.is_empty()
-                && passwords.iter().all(|known| !known.contains(word) && !word.contains(known))
-        };
-        let [ours, theirs] = [first, second].map(|text| {
-            text.split(|letter: char| !letter.is_ascii_alphanumeric()).collect::<Vec<_>>()
-        });
-        let pairs = ours
-            .iter()
-            .zip(&theirs)
-            .filter(|(word, other)| ours.len() == theirs.len() && word != other && is_new(word));
-        for (number, (word, _)) in pairs.enumerate() {
-            stable
-                .entry(word)
-                .or_insert_with(|| made_up(word, &format!("{generation} {seed} {number}")));
+
+    // The longest come first, because a random text may contain a shorter one.
+    let mut replacements = Vec::from_iter(choose_replacements(&fields, generation));
+    replacements.sort_by_key(|(random, _)| Reverse(random.len()));
+
+    for field in &fields {
+        let text = field.stable_text(&replacements, generation);
+        let written = if field.is_encoded { STANDARD.encode(text) } else { text };
+        pointer::set(&mut objects[field.object_index].json, &field.pointer, written.into());
+    }
+}
+
+/// Returns a stable replacement for each random password, and for each random word in other texts.
+fn choose_replacements(fields: &[RandomField], generation: u8) -> BTreeMap<&str, String> {
+    let mut replacements = BTreeMap::<&str, String>::new();
+    for field in fields.iter().filter(|field| field.is_password()) {
+        let seed = format!("{generation} {}", field.seed);
+        replacements
+            .entry(&field.first)
+            .or_insert_with(|| text_from_seed(&seed, field.first.len()));
+    }
+
+    for field in fields {
+        let known: Vec<&str> =
+            replacements.keys().copied().filter(|random| field.first.contains(*random)).collect();
+        let new_words = field.differing_words().into_iter().filter(|word| !overlaps(word, &known));
+        for (number, word) in new_words.enumerate() {
+            let seed = format!("{generation} {} {number}", field.seed);
+            replacements.entry(word).or_insert_with(|| text_from_seed(&seed, word.len()));
         }
     }
-    let mut stable = Vec::from_iter(stable);
-    stable.sort_by_key(|(random, _)| std::cmp::Reverse(random.len()));
-    for field in &fields {
-        let own = stable.iter().filter(|(random, _)| {
-            field.texts[0].contains(random) && !field.texts[1].contains(random)
-        });
-        let text =
-            own.fold(field.texts[0].clone(), |text, (random, stable)| text.replace(random, stable));
-        let text = if field.pointer.contains("/metadata/annotations/") {
-            format!("random-{generation}")
-        } else {
-            text
-        };
-        pointer::set(
-            &mut objects[field.object].json,
-            &field.pointer,
-            if field.is_encoded { STANDARD.encode(text) } else { text }.into(),
-        );
-    }
+    replacements
 }
 
-impl Field {
-    /// Whether all of it is random.
+/// Whether a word is a part of one of the texts, or contains one of them.
+fn overlaps(word: &str, texts: &[&str]) -> bool {
+    texts.iter().any(|text| text.contains(word) || word.contains(*text))
+}
+
+impl RandomField {
+    /// Whether the whole text is random, and not only some of its words.
     fn is_password(&self) -> bool {
-        let [first, second] = &self.texts;
-        self.is_secret
-            && first.len() >= 4
-            && first.get(..4) != second.get(..4)
-            && !first.contains('\n')
+        let differs_at_start = self.first.len() >= PASSWORD_PREFIX_LENGTH
+            && self.first.get(..PASSWORD_PREFIX_LENGTH)
+                != self.second.get(..PASSWORD_PREFIX_LENGTH);
+        self.is_secret && differs_at_start && !self.first.contains('\n')
+    }
+
+    /// Returns the words of the first text that differ in the second. Empty if the texts do not
+    /// have the same number of words.
+    fn differing_words(&self) -> Vec<&str> {
+        let first_words = split_words(&self.first);
+        let second_words = split_words(&self.second);
+        if first_words.len() != second_words.len() {
+            return Vec::new();
+        }
+
+        first_words
+            .into_iter()
+            .zip(second_words)
+            .filter(|(word, other)| !word.is_empty() && word != other)
+            .map(|(word, _)| word)
+            .collect()
+    }
+
+    /// Returns the first text with its random parts replaced. An annotation is replaced as a whole.
+    fn stable_text(&self, replacements: &[(&str, String)], generation: u8) -> String {
+        if self.pointer.contains("/metadata/annotations/") {
+            return format!("random-{generation}");
+        }
+
+        let mut text = self.first.clone();
+        for (random, stable) in replacements {
+            if self.first.contains(*random) && !self.second.contains(*random) {
+                text = text.replace(*random, stable);
+            }
+        }
+        text
     }
 }
 
-fn fields(index: usize, object: &Object, again: &Object) -> Vec<Field> {
+fn split_words(text: &str) -> Vec<&str> {
+    text.split(|letter: char| !letter.is_ascii_alphanumeric()).collect()
+}
+
+/// Returns the text fields that differ between two renderings of the object at `index`.
+fn random_fields(index: usize, object: &Object, again: &Object) -> Vec<RandomField> {
     let mut differing = Vec::new();
-    compare("", &object.json, &again.json, &mut differing);
-    let name =
+    collect_differing("", &object.json, &again.json, &mut differing);
+
+    // The name may be random too.
+    let stable_name =
         if object.name() == again.name() { object.name().to_owned() } else { index.to_string() };
     let is_secret = object.kind() == "Secret";
-    let field = |pointer: String| {
+
+    let mut fields = Vec::new();
+    for pointer in differing {
         let is_encoded = is_secret && pointer.starts_with("/data/");
-        let plain = |value: &Value| {
-            if is_encoded {
-                String::from_utf8(json::bytes(value)?).ok()
-            } else {
-                value.as_str().map(str::to_owned)
-            }
-        };
-        let texts = [plain(object.at(&pointer)?)?, plain(again.at(&pointer)?)?];
-        let seed = format!("{} {name} {pointer}", object.kind());
-        (!texts[0].contains("-----BEGIN")).then_some(Field {
-            object: index,
+        let Some(first) = decoded_text(object, &pointer, is_encoded) else { continue };
+        let Some(second) = decoded_text(again, &pointer, is_encoded) else { continue };
+        let is_certificate_or_key = first.contains("-----BEGIN");
+        if is_certificate_or_key {
+            continue;
+        }
+
+        let seed = format!("{} {stable_name} {pointer}", object.kind());
+        fields.push(RandomField {
+            object_index: index,
             pointer,
             seed,
             is_secret,
             is_encoded,
-            texts,
-        })
-    };
-    differing.into_iter().filter_map(field).collect()
+            first,
+            second,
+        });
+    }
+    fields
 }
 
-/// Collects the pointers of the values that differ.
-fn compare(at: &str, first: &Value, second: &Value, differing: &mut Vec<String>) {
+/// `None` if the field is missing or is not text.
+fn decoded_text(object: &Object, at: &str, is_encoded: bool) -> Option<String> {
+    let value = object.at(at)?;
+    if is_encoded {
+        String::from_utf8(json::bytes(value)?).ok()
+    } else {
+        value.as_str().map(str::to_owned)
+    }
+}
+
+/// Collects the JSON pointers of the values in `first` that differ in `second`.
+fn collect_differing(at: &str, first: &Value, second: &Value, differing: &mut Vec<String>) {
+    if first == second {
+        return;
+    }
+
     match first {
-        _ if first == second => {}
-        Value::Object(map) => map.iter().for_each(|(key, value)| {
-            compare(&pointer::join(at, key), value, &second[key], differing);
-        }),
+        Value::Object(map) => {
+            for (key, value) in map {
+                collect_differing(&pointer::join(at, key), value, &second[key], differing);
+            }
+        }
         Value::Array(items) => {
-            items.iter().enumerate().for_each(|(index, item)| {
-                compare(&pointer::item(at, index), item, &second[index], differing);
-            });
+            for (index, item) in items.iter().enumerate() {
+                collect_differing(&pointer::item(at, index), item, &second[index], differing);
+            }
         }
         _ => differing.push(at.to_owned()),
     }
 }
 
-/// A text of the same length.
-fn made_up(random: &str, seed: &str) -> String {
-    format!("{:x}", Sha256::digest(seed)).chars().cycle().take(random.len()).collect()
+/// Returns hexadecimal digits that depend only on the seed.
+fn text_from_seed(seed: &str, length: usize) -> String {
+    format!("{:x}", Sha256::digest(seed)).chars().cycle().take(length).collect()
 }
 
 #[cfg(test)]

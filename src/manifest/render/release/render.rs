@@ -1,4 +1,7 @@
-//! Lets Helm render a release, and gives the objects that it would install.
+//! Runs `helm template` for a release, and returns the objects that Helm would install.
+//!
+//! The output is brought closer to a real installation: hooks are ordered or left out, random texts
+//! are made stable, post-renderers are applied, and objects get the namespace of the release.
 
 use super::{
     Release,
@@ -10,7 +13,7 @@ use super::{
     values::{self, Change, Set, Values},
 };
 use crate::{
-    base::{products::mentions_redis, trust::Trust},
+    base::{products::mentions_redis, root::Root, trust::Trust},
     manifest::{
         LoadOptions, ManifestError, ManifestSet, Object, Place,
         object::{files, json::text, kinds, pointer},
@@ -20,25 +23,37 @@ use crate::{
 use serde_json::{Value, json};
 use std::{
     ffi::OsString,
-    fs,
+    fs, io,
     path::{Path, PathBuf},
 };
 
-/// A release whose chart and values have been read.
+/// Parts of the names of the template functions whose result differs at each call.
+const RANDOM_WORDS: [&str; 3] = ["rand", "uuidv4", "shuffle"];
+/// Other words by which a template may tell an upgrade from an installation.
+const REVISION_WORDS: [&str; 6] =
+    ["IsUpgrade", "IsInstall", "Revision", "-upgrade", "lookup", "now"];
+
+/// The remark on a values file with several documents.
+pub(crate) const SECOND_DOCUMENT: &str = "Helm 3 ignores the values from here on, so it would \
+                                          deploy something else than was tested; merge the \
+                                          documents of this file into one";
+
+/// A release whose chart and values have been read, so that it can be rendered.
 #[derive(Debug)]
 pub(super) struct Prepared {
     pub(super) chart: Chart,
     name: String,
     namespace: Option<String>,
+    /// The user's documents of values. Later ones override earlier ones.
     pub(super) values: Vec<Object>,
-    /// The same as texts for Helm, one for each file.
+    /// The same values as texts for Helm, one for each file.
     texts: Vec<String>,
-    /// Where the second document of a values file begins.
+    /// The locations at which values files have a second document.
     pub(super) second_documents: Vec<Place>,
     pub(super) set: Vec<Set>,
-    /// For the values that the chart requires and nothing sets.
+    /// Stand-ins for the values that the chart requires and nothing sets.
     pub(super) stand_ins: StandIns,
-    /// The files of secret values that git ignores.
+    /// The files of secret values that are missing because git ignores them.
     pub(super) left_out: Vec<PathBuf>,
     is_templated: bool,
     keeps_secrets: bool,
@@ -46,72 +61,105 @@ pub(super) struct Prepared {
     pub(super) trust: Trust,
 }
 
-/// Parts of the names of the functions whose result differs at each call.
-const RANDOM: [&str; 3] = ["rand", "uuidv4", "shuffle"];
-/// What else may differ between an installation and an upgrade.
-const OF_REVISION: [&str; 6] = ["IsUpgrade", "IsInstall", "Revision", "-upgrade", "lookup", "now"];
+/// The user's values while they are read. The fields end up in [`Prepared`].
+#[derive(Default)]
+struct UserValues {
+    documents: Vec<Object>,
+    texts: Vec<String>,
+    second_documents: Vec<Place>,
+    left_out: Vec<PathBuf>,
+}
 
-/// The remark on a values file with several documents.
-pub(crate) const SECOND_DOCUMENT: &str = "Helm 3 ignores the values from here on, so it would \
-                                          deploy something else than was tested; merge the \
-                                          documents of this file into one";
+impl UserValues {
+    /// Reads the values of a release, and then the files of `--values`.
+    fn read(release: &Release, chart: &Chart, options: &LoadOptions) -> Result<Self, String> {
+        let root = options.root();
+        let mut user_values = Self::default();
+        for source in &release.values {
+            match source {
+                Values::File(file) if is_ignored_secrets_file(file, root) => {
+                    user_values.left_out.push(files::normal(file));
+                }
+                Values::File(file) => user_values.add_file(file, root)?,
+                Values::OfChart(name) => {
+                    let (place, text) = chart.required_file(name)?;
+                    user_values.add_text(text, place)?;
+                }
+                Values::Inline(document) => user_values.add_inline(document),
+            }
+        }
+
+        for file in &options.charts.values {
+            user_values.add_file(file, root)?;
+        }
+        Ok(user_values)
+    }
+
+    fn add_file(&mut self, file: &Path, root: &Root) -> Result<(), String> {
+        let text = files::read_text(file, root).map_err(|error| error.to_string())?;
+        self.add_text(text, Place::of_file(files::normal(file)))
+    }
+
+    fn add_text(&mut self, text: String, place: Place) -> Result<(), String> {
+        let documents = values::documents(&text, &place)?;
+        self.texts.push(values::merged(&documents).unwrap_or(text));
+        if let Some(second) = documents.get(1) {
+            self.second_documents.push(second.place.clone());
+        }
+
+        if documents.is_empty() {
+            // A fix may still add values to an empty file.
+            self.documents.push(Object::made(Value::Null, place));
+        } else {
+            self.documents.extend(documents);
+        }
+        Ok(())
+    }
+
+    fn add_inline(&mut self, document: &Object) {
+        if !document.json.is_null() {
+            self.texts.push(document.json.to_string());
+        }
+        self.documents.push(document.clone());
+    }
+}
+
+/// Whether a values file is named like one with secrets, and is missing because git ignores it.
+fn is_ignored_secrets_file(file: &Path, root: &Root) -> bool {
+    ignore::names_secrets(&file.to_string_lossy())
+        && ignore::is_left_out(Path::new("."), file, root)
+}
 
 impl Prepared {
+    /// Loads the chart of a release with its dependencies, and reads and checks its values.
     pub(super) async fn of(release: &Release, options: &LoadOptions) -> Result<Self, String> {
         let mut chart = Chart::load(&release.source, options).await?;
-        let given: Vec<Values> = options.charts.values.iter().cloned().map(Values::File).collect();
-        let (mut values, mut texts, mut second_documents) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut left_out, is_of_secrets) =
-            (Vec::new(), |file: &Path| ignore::names_secrets(&file.to_string_lossy()));
-        for (index, source) in release.values.iter().chain(&given).enumerate() {
-            let (place, text) = match source {
-                Values::File(file)
-                    if index < release.values.len()
-                        && is_of_secrets(file)
-                        && ignore::is_left_out(Path::new("."), file, options.root()) =>
-                {
-                    left_out.push(files::normal(file));
-                    continue;
-                }
-                Values::File(file) => (
-                    Place::of_file(files::normal(file)),
-                    files::read_text(file, options.root()).map_err(|error| error.to_string())?,
-                ),
-                Values::OfChart(name) => chart.required_file(name)?,
-                Values::Inline(object) => {
-                    texts.extend((!object.json.is_null()).then(|| object.json.to_string()));
-                    values.push(object.clone());
-                    continue;
-                }
-            };
-            let documents = values::documents(&text, &place)?;
-            texts.push(values::merged(&documents).unwrap_or(text));
-            second_documents.extend(documents.get(1).map(|document| document.place.clone()));
-            values.extend(if documents.is_empty() {
-                vec![Object::made(Value::Null, place)]
-            } else {
-                documents
-            });
-        }
+        let UserValues { documents, texts, mut second_documents, left_out } =
+            UserValues::read(release, &chart, options)?;
         if release.replaces_defaults {
             chart.drop_defaults();
         }
+
         let set = release.all_set(&options.charts);
-        chart.pull_dependencies(&merged(&values, &set), options).await?;
+        chart.pull_dependencies(&merge_user_values(&documents, &set), options).await?;
         second_documents.extend(chart.second_documents());
-        values.iter().try_for_each(|values| values::check(values, |at| chart.has_switch(at)))?;
-        let name = release
-            .name
-            .clone()
-            .unwrap_or_else(|| chart.name().to_lowercase().replace(['_', ' '], "-"));
+        for document in &documents {
+            values::check(document, |at| chart.has_switch(at))?;
+        }
+
+        let name = match &release.name {
+            Some(name) => name.clone(),
+            None => chart.name().to_lowercase().replace(['_', ' '], "-"),
+        };
         if name.starts_with('-') {
             return Err(format!("{name} is no valid release name"));
         }
+
         Ok(Self {
             chart,
             name,
             namespace: release.namespace.clone(),
-            values,
+            values: documents,
             texts,
             second_documents,
             set,
@@ -124,79 +172,99 @@ impl Prepared {
         })
     }
 
-    /// Whether its values have a switch or a setting for a Redis.
+    /// Returns the user's values merged over the chart's defaults.
+    fn merged_values(&self) -> Value {
+        self.chart.with_defaults(&merge_user_values(&self.values, &self.set))
+    }
+
+    /// Returns every document of values: the chart's defaults, then the user's.
+    pub(super) fn all_values(&self) -> Vec<Value> {
+        let defaults = self.chart.defaults().into_iter().map(|(_, document)| document);
+        defaults
+            .chain(self.values.iter().cloned())
+            .chain(self.set.iter().map(Set::document))
+            .map(|document| document.json)
+            .collect()
+    }
+
+    /// Whether the values have a switch or a setting for a Redis.
     pub(super) fn may_run_redis(&self) -> bool {
-        values::leaves(&self.chart.with_defaults(&merged(&self.values, &self.set)))
-            .keys()
-            .any(|at| mentions_redis(at))
-    }
-
-    /// The objects in the order of an installation, placed in their templates.
-    pub(super) async fn install(&mut self) -> Result<ManifestSet, String> {
-        // An empty password is likely set by the file of secrets that is left out.
-        if !self.left_out.is_empty() {
-            self.stand_ins
-                .put_passwords(&self.chart.with_defaults(&merged(&self.values, &self.set)));
-        }
-        let output = match self.template(Revision::Install, &[]).await {
-            Ok(output) => output,
-            Err(words) => Box::pin(self.find_stand_ins(words)).await?,
-        };
-        let mut set = self.objects(&output, Revision::Install).await?;
-        self.second_documents.iter().for_each(|place| set.remark(place.clone(), SECOND_DOCUMENT));
-        Ok(set)
-    }
-
-    /// Gives a stand-in to one value after the other, until Helm renders the chart. `first` is its
-    /// error without any.
-    async fn find_stand_ins(&mut self, first: String) -> Result<String, String> {
-        let mut search = Search::new(
-            &self.chart,
-            self.chart.with_defaults(&merged(&self.values, &self.set)),
-            &self.trust,
-        );
-        let mut words = first.clone();
-        while let Some(one) = search.next(&words) {
-            self.stand_ins.put(one);
-            match self.template(Revision::Install, &[]).await {
-                Err(other) => words = other,
-                Ok(output) => {
-                    let lacks = |key| {
-                        format!(
-                            "the chart {} needs the value {key}, which may decide what Redis does",
-                            self.chart.name()
-                        )
-                    };
-                    let deciding = self
-                        .stand_ins
-                        .deciding(self.placed(&output, Revision::Install)?, &self.chart);
-                    return deciding.map_or(Ok(output), |key| {
-                        Err(format!("{}; set it with --values or --set", lacks(key)))
-                    });
-                }
-            }
-        }
-        let keys = self.stand_ins.keys().join(", ");
-        Err(self.refusal(&if words == first {
-            first
-        } else {
-            format!("it needs a value for {keys}, and a stand-in does not do: {words}")
-        }))
+        values::leaves(&self.merged_values()).keys().any(|at| mentions_redis(at))
     }
 
     /// Whether neither the chart nor the user has any values.
     pub(super) fn has_no_values(&self) -> bool {
-        self.chart.with_defaults(&merged(&self.values, &self.set)) == json!({})
+        self.merged_values() == json!({})
     }
 
-    /// The objects of an upgrade over the `live` ones; `None` if the chart cannot tell it from an
-    /// installation.
+    /// Renders an installation. Returns the objects in the order in which Helm installs them, each
+    /// located in its template.
+    pub(super) async fn install(&mut self) -> Result<ManifestSet, String> {
+        // An empty password is likely set by the file of secrets that is left out.
+        if !self.left_out.is_empty() {
+            let merged_values = self.merged_values();
+            self.stand_ins.put_passwords(&merged_values);
+        }
+
+        let output = match self.run_helm_unredacted(Revision::Install, &[]).await {
+            Ok(output) => output,
+            Err(error) => Box::pin(self.find_stand_ins(error)).await?,
+        };
+
+        let mut set = self.objects_from(&output, Revision::Install).await?;
+        for place in &self.second_documents {
+            set.remark(place.clone(), SECOND_DOCUMENT);
+        }
+        Ok(set)
+    }
+
+    /// Gives a stand-in to one value after the other until Helm renders the chart, and returns
+    /// Helm's output. `first_error` is Helm's error before the search.
+    async fn find_stand_ins(&mut self, first_error: String) -> Result<String, String> {
+        let mut search = Search::new(&self.chart, self.merged_values(), &self.trust);
+        let mut last_error = first_error.clone();
+        while let Some(stand_in) = search.next(&last_error) {
+            self.stand_ins.put(stand_in);
+            match self.run_helm_unredacted(Revision::Install, &[]).await {
+                Ok(output) => {
+                    self.check_stand_ins(&output)?;
+                    return Ok(output);
+                }
+                Err(error) => last_error = error,
+            }
+        }
+
+        let error = if last_error == first_error {
+            first_error
+        } else {
+            let keys = self.stand_ins.keys().join(", ");
+            format!("it needs a value for {keys}, and a stand-in does not do: {last_error}")
+        };
+        Err(self.explain_helm_error(&error))
+    }
+
+    /// Fails if a stand-in may decide what a Redis in Helm's output does.
+    fn check_stand_ins(&self, output: &str) -> Result<(), String> {
+        let set = self.parse_and_locate(output, Revision::Install)?;
+        let Some(key) = self.stand_ins.deciding(set, &self.chart) else { return Ok(()) };
+
+        let problem = format!(
+            "the chart {} needs the value {key}, which may decide what Redis does",
+            self.chart.name()
+        );
+        Err(format!("{problem}; set it with --values or --set"))
+    }
+
+    /// Renders an upgrade over the `live` objects. `None` if the chart cannot tell an upgrade from
+    /// an installation.
     pub(super) async fn upgrade(&self, live: &[&Object]) -> Result<Option<ManifestSet>, String> {
-        if !self.mentions(&RANDOM) && !self.mentions(&OF_REVISION) {
+        if !self.mentions(&RANDOM_WORDS) && !self.mentions(&REVISION_WORDS) {
             return Ok(None);
-        } else if self.is_templated {
+        }
+        if self.is_templated {
             return self.render(Revision::Sync).await.map(Some);
         }
+
         match self.render(Revision::Upgrade { live, is_upgrade: true }).await {
             // Many charts refuse an upgrade unless they find a Secret, which may be in no file.
             Err(_) if self.mentions(&["lookup"]) => {
@@ -206,165 +274,221 @@ impl Prepared {
         }
     }
 
-    /// Whether the chart or the values, which may be templates too, have one of these words.
+    /// Renders an installation with these values changed.
+    pub(super) async fn with(&self, changes: &[Change]) -> Result<ManifestSet, String> {
+        let output = self.run_helm(Revision::Trial, changes).await?;
+        let set = self.parse(&output, Revision::Trial)?;
+        self.post_process(set).await
+    }
+
+    /// Whether one of these words is in the chart, or in values that are templates themselves.
     fn mentions(&self, words: &[&str]) -> bool {
-        self.chart.mentions(words)
-            || self
-                .texts
-                .iter()
-                .any(|text| text.contains("{{") && words.iter().any(|word| text.contains(word)))
+        if self.chart.mentions(words) {
+            return true;
+        }
+        let mut templates = self.texts.iter().filter(|text| text.contains("{{"));
+        templates.any(|text| words.iter().any(|word| text.contains(word)))
     }
 
     async fn render(&self, revision: Revision<'_>) -> Result<ManifestSet, String> {
-        self.objects(&self.output(revision, &[]).await?, revision).await
+        let output = self.run_helm(revision, &[]).await?;
+        self.objects_from(&output, revision).await
     }
 
-    fn placed(&self, output: &str, revision: Revision<'_>) -> Result<ManifestSet, String> {
-        let mut set = self.parse(output, revision)?;
-        let sources = Sources::of(output, |name| {
-            self.chart.file(name).or_else(|| self.chart.file(Path::new("Chart.yaml")))
-        });
-        set.objects.iter_mut().for_each(|object| sources.place(object));
-        set.remarks.iter_mut().for_each(|(place, _)| *place = sources.line(place.line));
-        Ok(set)
-    }
-
-    async fn objects(&self, output: &str, revision: Revision<'_>) -> Result<ManifestSet, String> {
-        let mut set = self.placed(output, revision)?;
-        if self.mentions(&RANDOM) {
-            let again = self.parse(&self.output(revision, &[]).await?, revision)?;
-            let is_new = !matches!(revision, Revision::Install) && !self.keeps_secrets;
-            random::stabilise(&mut set.objects, &again.objects, is_new.into());
+    /// Turns Helm's output into the objects that are applied. A chart with random texts is rendered
+    /// a second time, to find those texts.
+    async fn objects_from(
+        &self,
+        output: &str,
+        revision: Revision<'_>,
+    ) -> Result<ManifestSet, String> {
+        let mut set = self.parse_and_locate(output, revision)?;
+        if self.mentions(&RANDOM_WORDS) {
+            let second_output = self.run_helm(revision, &[]).await?;
+            let again = self.parse(&second_output, revision)?;
+            let gets_new_secrets = !matches!(revision, Revision::Install) && !self.keeps_secrets;
+            random::stabilise(&mut set.objects, &again.objects, u8::from(gets_new_secrets));
         }
-        self.finish(set).await
+        self.post_process(set).await
     }
 
-    /// Does what happens to the output of the templates before it is applied.
-    async fn finish(&self, mut set: ManifestSet) -> Result<ManifestSet, String> {
+    /// Marks the stand-ins as unknown, applies the post-renderers and adds the namespace.
+    async fn post_process(&self, mut set: ManifestSet) -> Result<ManifestSet, String> {
         self.stand_ins.make_unknown(&mut set.objects);
         Box::pin(post_render::apply(&self.post_renderers, &mut set, &self.trust)).await?;
-        self.namespace.iter().for_each(|namespace| default_namespace(&mut set.objects, namespace));
+        if let Some(namespace) = &self.namespace {
+            default_namespace(&mut set.objects, namespace);
+        }
         Ok(set)
     }
 
-    /// The objects with these values changed.
-    pub(super) async fn with(&self, changes: &[Change]) -> Result<ManifestSet, String> {
-        self.finish(self.parse(&self.output(Revision::Trial, changes).await?, Revision::Trial)?)
-            .await
+    /// Runs `helm template` and returns its output. The error can be shown to the user.
+    async fn run_helm(&self, revision: Revision<'_>, changes: &[Change]) -> Result<String, String> {
+        let result = self.run_helm_unredacted(revision, changes).await;
+        result.map_err(|error| self.explain_helm_error(&error))
     }
 
-    async fn output(&self, revision: Revision<'_>, changes: &[Change]) -> Result<String, String> {
-        self.template(revision, changes).await.map_err(|words| self.refusal(&words))
-    }
-
-    /// Its error may hold secrets.
-    async fn template(&self, revision: Revision<'_>, changes: &[Change]) -> Result<String, String> {
-        let all = [self.stand_ins.changes().as_slice(), changes].concat();
-        let changed = (!all.is_empty()).then(|| values::overlay(&all).to_string());
-        let unwritable = |error| format!("the temporary folder cannot be written: {error}");
+    /// Runs `helm template` and returns its output. The error may contain secrets.
+    async fn run_helm_unredacted(
+        &self,
+        revision: Revision<'_>,
+        changes: &[Change],
+    ) -> Result<String, String> {
+        let unwritable =
+            |error: io::Error| format!("the temporary folder cannot be written: {error}");
         let scratch = tempfile::tempdir().map_err(unwritable)?;
-        let mut arguments: Vec<OsString> = vec![
-            "template".into(),
-            (&self.name).into(),
-            self.chart.lay_out(scratch.path(), revision).map_err(unwritable)?.into(),
-        ];
-        for (index, text) in self.texts.iter().chain(&changed).enumerate() {
-            let file = scratch.path().join(format!("values-{index}.yaml"));
-            fs::write(&file, revision.rewrite(text).as_ref().unwrap_or(text))
-                .map_err(unwritable)?;
-            arguments.extend(["--values".into(), file.into()]);
-        }
-        for set in self
-            .set
-            .iter()
-            .filter(|set| changes.iter().all(|(at, _)| set.document().at(at).is_none()))
-        {
-            arguments.push(
-                format!("--set{}={}", if set.is_string { "-string" } else { "" }, set.text).into(),
-            );
-        }
-        arguments
-            .push(format!("--namespace={}", self.namespace.as_deref().unwrap_or("default")).into());
-        arguments.extend(
-            matches!(revision, Revision::Upgrade { is_upgrade: true, .. })
-                .then(|| "--is-upgrade".into()),
-        );
+        let arguments =
+            self.helm_arguments(revision, changes, scratch.path()).map_err(unwritable)?;
         helm(&arguments, &self.trust).await
     }
 
-    /// The chart's defaults and the user's values.
-    pub(super) fn all_values(&self) -> Vec<Value> {
-        let defaults = self.chart.defaults().into_iter().map(|(_, values)| values);
-        defaults
-            .chain(self.values.iter().cloned())
-            .chain(self.set.iter().map(Set::document))
-            .map(|values| values.json)
-            .collect()
+    /// Returns the arguments of `helm template`, and writes the files that they name to `scratch`.
+    fn helm_arguments(
+        &self,
+        revision: Revision<'_>,
+        changes: &[Change],
+        scratch: &Path,
+    ) -> io::Result<Vec<OsString>> {
+        let chart_path = self.chart.lay_out(scratch, revision)?;
+        let mut arguments: Vec<OsString> =
+            vec!["template".into(), (&self.name).into(), chart_path.into()];
+
+        // The stand-ins and the changes go into the last file, which overrides the others.
+        let mut texts = self.texts.clone();
+        let overrides = [self.stand_ins.changes().as_slice(), changes].concat();
+        if !overrides.is_empty() {
+            texts.push(values::overlay(&overrides).to_string());
+        }
+        for (index, text) in texts.into_iter().enumerate() {
+            let file = scratch.join(format!("values-{index}.yaml"));
+            fs::write(&file, revision.rewrite(&text).unwrap_or(text))?;
+            arguments.extend(["--values".into(), file.into()]);
+        }
+
+        for set in &self.set {
+            // A `--set` would win over the file with the changes.
+            let is_changed = changes.iter().any(|(at, _)| set.document().at(at).is_some());
+            if !is_changed {
+                let suffix = if set.is_string { "-string" } else { "" };
+                arguments.push(format!("--set{suffix}={}", set.text).into());
+            }
+        }
+
+        let namespace = self.namespace.as_deref().unwrap_or("default");
+        arguments.push(format!("--namespace={namespace}").into());
+        if matches!(revision, Revision::Upgrade { is_upgrade: true, .. }) {
+            arguments.push("--is-upgrade".into());
+        }
+        Ok(arguments)
     }
 
-    /// Helm's error without the secrets among the values.
-    fn refusal(&self, words: &str) -> String {
+    /// Turns an error of Helm into a message for the user, without the secrets among the values.
+    fn explain_helm_error(&self, error: &str) -> String {
         let quoted = Quoted::by_documents(self.all_values().iter());
-        self.set.iter().for_each(|set| set.teach_secrets(&quoted.redactor));
-        let words = quoted.redacted(words);
+        for set in &self.set {
+            set.teach_secrets(&quoted.redactor);
+        }
+        let error = quoted.redacted(error);
+
         let is_about_values = !self.stand_ins.keys().is_empty()
-            || words.contains("execution error")
-            || words.contains("schema");
+            || error.contains("execution error")
+            || error.contains("schema");
         let remedy = if is_about_values {
             "; correct your values, or add some with --values or --set"
         } else {
             ""
         };
-        format!("Helm cannot render the chart {}: {words}{remedy}", self.chart.name())
+        format!("Helm cannot render the chart {}: {error}{remedy}", self.chart.name())
     }
 
+    /// Parses Helm's output, and locates each object and each remark in its template.
+    fn parse_and_locate(
+        &self,
+        output: &str,
+        revision: Revision<'_>,
+    ) -> Result<ManifestSet, String> {
+        let mut set = self.parse(output, revision)?;
+        let sources = Sources::of(output, |name| {
+            self.chart.file(name).or_else(|| self.chart.file(Path::new("Chart.yaml")))
+        });
+
+        for object in &mut set.objects {
+            sources.place(object);
+        }
+        for (place, _) in &mut set.remarks {
+            *place = sources.line(place.line);
+        }
+        Ok(set)
+    }
+
+    /// Parses Helm's output into the objects that this revision applies, in their order.
     fn parse(&self, output: &str, revision: Revision<'_>) -> Result<ManifestSet, String> {
         let mut set = ManifestSet::default();
-        set.read_in(output, Path::new("")).map_err(|error| match error {
-            ManifestError::NotYaml { place: Place { line, .. }, words }
-            | ManifestError::NotAnObject { place: Place { line, .. }, words } => {
-                self.refusal(&format!("line {line} of what `helm template` prints: {words}"))
-            }
-            other => other.to_string(),
-        })?;
-        let hooks: &[&str] = match revision {
+        set.read_in(output, Path::new("")).map_err(|error| self.explain_parse_error(&error))?;
+
+        let hook_actions: &[&str] = match revision {
             _ if self.is_templated => &["install", "upgrade"],
             Revision::Install | Revision::Trial => &["install"],
             Revision::Sync | Revision::Upgrade { .. } => &["upgrade"],
         };
-        set.objects.retain(|object| order(object, hooks).is_some());
-        set.objects.sort_by_key(|object| order(object, hooks));
+        set.objects.retain(|object| apply_order(object, hook_actions).is_some());
+        set.objects.sort_by_key(|object| apply_order(object, hook_actions));
         Ok(set)
     }
-}
 
-/// The user's values as one document.
-fn merged(documents: &[Object], set: &[Set]) -> Value {
-    let mut all = json!({});
-    values::lay_over(
-        &mut all,
-        documents.iter().chain(&set.iter().map(Set::document).collect::<Vec<_>>()),
-    );
-    all
-}
-
-/// Puts the objects without a namespace into this one.
-pub(super) fn default_namespace(objects: &mut [Object], namespace: &str) {
-    for object in objects
-        .iter_mut()
-        .filter(|object| object.namespace().is_empty() && !kinds::is_cluster_scoped(object.kind()))
-    {
-        pointer::set(&mut object.json, "/metadata/namespace", namespace.into());
+    fn explain_parse_error(&self, error: &ManifestError) -> String {
+        match error {
+            ManifestError::NotYaml { place, words }
+            | ManifestError::NotAnObject { place, words } => {
+                let line = place.line;
+                self.explain_helm_error(&format!(
+                    "line {line} of what `helm template` prints: {words}"
+                ))
+            }
+            other => other.to_string(),
+        }
     }
 }
 
-/// The phase and weight of an object; `None` for a hook of none of these actions.
-fn order(object: &Object, actions: &[&str]) -> Option<(i8, i64)> {
+/// Merges the user's documents and `--set` values into one document.
+fn merge_user_values(documents: &[Object], set_values: &[Set]) -> Value {
+    let set_documents: Vec<Object> = set_values.iter().map(Set::document).collect();
+    let mut merged = json!({});
+    values::lay_over(&mut merged, documents.iter().chain(&set_documents));
+    merged
+}
+
+/// Puts the namespaced objects that have no namespace into this one.
+pub(super) fn default_namespace(objects: &mut [Object], namespace: &str) {
+    for object in objects {
+        if object.namespace().is_empty() && !kinds::is_cluster_scoped(object.kind()) {
+            pointer::set(&mut object.json, "/metadata/namespace", namespace.into());
+        }
+    }
+}
+
+/// When Helm applies an object. Hooks of the same phase are ordered by their weight.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum ApplyOrder {
+    PreHook { weight: i64 },
+    Regular,
+    PostHook { weight: i64 },
+}
+
+/// `None` for a hook that belongs to none of these actions, which are `install` or `upgrade`.
+fn apply_order(object: &Object, actions: &[&str]) -> Option<ApplyOrder> {
     let annotations = &object.json["metadata"]["annotations"];
-    let Some(hook) = annotations["helm.sh/hook"].as_str() else { return Some((0, 0)) };
-    let phase = [("pre", -1), ("post", 1)]
-        .into_iter()
-        .find(|(when, _)| actions.iter().any(|action| hook.contains(&format!("{when}-{action}"))))?
-        .1;
-    Some((phase, text(&annotations["helm.sh/hook-weight"], "").parse().unwrap_or(0)))
+    let Some(hook) = annotations["helm.sh/hook"].as_str() else {
+        return Some(ApplyOrder::Regular);
+    };
+
+    let weight = text(&annotations["helm.sh/hook-weight"], "").parse().unwrap_or(0);
+    let runs = |when: &str| actions.iter().any(|action| hook.contains(&format!("{when}-{action}")));
+    if runs("pre") {
+        Some(ApplyOrder::PreHook { weight })
+    } else if runs("post") {
+        Some(ApplyOrder::PostHook { weight })
+    } else {
+        None
+    }
 }

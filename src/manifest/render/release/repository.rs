@@ -1,4 +1,7 @@
 //! Finds the paths and objects that a declaration names elsewhere in its git repository.
+//!
+//! Flux and Argo CD take paths from the top of the repository. A Flux release also refers to
+//! sources, ConfigMaps and Secrets by name, and these may be defined in any file.
 
 use crate::{
     base::{
@@ -23,30 +26,51 @@ use std::{
 };
 
 /// The kinds that a Flux release refers to.
-const KINDS: [&str; 6] =
+const REFERABLE_KINDS: [&str; 6] =
     ["HelmRepository", "OCIRepository", "GitRepository", "HelmChart", "ConfigMap", "Secret"];
+/// The field in which a Flux Kustomization names the sources of its variables.
 const SUBSTITUTE_FROM: &str = "/spec/postBuild/substituteFrom";
+/// The length of an abbreviated commit hash.
+const MIN_COMMIT_LENGTH: usize = 7;
 
-/// The objects of these kinds or with that field in each repository, by the current folder, its top
-/// and whether it is confined. Their places are relative.
-type Index = BTreeMap<(PathBuf, PathBuf, bool), Arc<Vec<Object>>>;
-static INDEX: Mutex<Index> = Mutex::new(BTreeMap::new());
+/// Caches the result of [`read_objects`] for all files of each repository.
+static REPOSITORY_OBJECTS: Mutex<BTreeMap<RepositoryKey, Arc<Vec<Object>>>> =
+    Mutex::new(BTreeMap::new());
 
-/// The folders above a file up to the top of its repository, the top last.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct RepositoryKey {
+    /// The locations of the objects are relative to this folder.
+    current_folder: PathBuf,
+    top: PathBuf,
+    /// Objects that were read with full trust may hold files from outside the repository.
+    is_confined: bool,
+}
+
+/// Returns the folders above a file, from its own up to the top of its repository. Outside a
+/// repository they go up to the root of the file system.
 pub(super) fn folders_above(file: &Path, root: &Root) -> Vec<PathBuf> {
-    let depth = file.under(root).canonicalize().map_or(0, |whole| whole.components().count());
-    let above = |folder: &PathBuf| {
-        (!folder.join(".git").under(root).exists()).then(|| files::normal(&folder.join("..")))
-    };
-    std::iter::successors(file.parent().map(files::normal), above)
+    let depth = file.under(root).canonicalize().map_or(0, |real| real.components().count());
+    let own_folder = file.parent().map(files::normal);
+    std::iter::successors(own_folder, |folder| parent_in_repository(folder, root))
         .take(depth.saturating_sub(1))
         .collect()
 }
 
-/// The path that a file names from the top of its repository, or else from a folder between.
+fn parent_in_repository(folder: &Path, root: &Root) -> Option<PathBuf> {
+    if is_repository_top(folder, root) { None } else { Some(files::normal(&folder.join(".."))) }
+}
+
+fn is_repository_top(folder: &Path, root: &Root) -> bool {
+    folder.join(".git").under(root).exists()
+}
+
+/// Resolves a path that the file `from` names. `None` if it does not exist.
+///
+/// It is tried from the top of the repository first, and then from each folder on the way to the
+/// file. Outside a repository, the folder of the file comes first.
 pub(super) fn path(from: &Path, name: &str, root: &Root) -> Option<PathBuf> {
     let mut folders = folders_above(from, root);
-    if folders.last().is_some_and(|top| top.join(".git").under(root).exists()) {
+    if folders.last().is_some_and(|top| is_repository_top(top, root)) {
         folders.reverse();
     }
     folders
@@ -55,13 +79,15 @@ pub(super) fn path(from: &Path, name: &str, root: &Root) -> Option<PathBuf> {
         .find(|path| Path::new(".").join(path).under(root).exists())
 }
 
-/// Refuses a git revision that this working tree is unlikely to be: a tag with a version, or a
-/// commit.
+/// Refuses a git revision that is unlikely to be this working tree: a commit, or a tag with a
+/// version.
 pub(super) fn check_revision(revision: &str) -> Result<(), String> {
-    let is_commit = revision.len() >= 7 && revision.bytes().all(|byte| byte.is_ascii_hexdigit());
-    if is_commit
-        || revision.as_bytes().windows(3).any(|text| text[0].is_ascii_digit() && text[1] == b'.')
-    {
+    let bytes = revision.as_bytes();
+    let is_commit = bytes.len() >= MIN_COMMIT_LENGTH && bytes.iter().all(u8::is_ascii_hexdigit);
+    let has_version =
+        bytes.windows(3).any(|window| matches!(window, [digit, b'.', _] if digit.is_ascii_digit()));
+
+    if is_commit || has_version {
         return Err(format!(
             "it is pinned to the revision {revision}, which may differ from this tree; check that \
              out and test it there"
@@ -70,94 +96,130 @@ pub(super) fn check_revision(revision: &str) -> Result<(), String> {
     Ok(())
 }
 
-fn read(paths: &[PathBuf], trust: &Trust) -> Vec<Object> {
-    let texts =
-        paths.iter().filter_map(|file| Some((file, files::read_text(file, trust.root()).ok()?)));
-    let texts = texts.filter(|(_, text)| {
-        KINDS.iter().any(|kind| text.contains(kind)) || text.contains("Generator:")
-    });
-    let objects =
-        texts.flat_map(|(file, text)| yaml::documents(&text, &Arc::new(files::normal(file))));
-    objects
-        .flat_map(|object| [generated(&object, trust), vec![object]].concat())
-        .filter(|object| KINDS.contains(&object.kind()) || object.at(SUBSTITUTE_FROM).is_some())
-        .collect()
-}
+/// Reads the objects that a release may refer to, and those that take variables from other objects.
+/// Files that cannot be read are skipped.
+fn read_objects(paths: &[PathBuf], trust: &Trust) -> Vec<Object> {
+    let mut objects = Vec::new();
+    for file in paths {
+        let Ok(text) = files::read_text(file, trust.root()) else { continue };
+        let is_worth_parsing =
+            REFERABLE_KINDS.iter().any(|kind| text.contains(kind)) || text.contains("Generator:");
+        if !is_worth_parsing {
+            continue;
+        }
 
-/// The ConfigMaps and Secrets that a kustomization generates.
-fn generated(kustomization: &Object, trust: &Trust) -> Vec<Object> {
-    let mut all = Vec::new();
-    for (field, kind) in [("/configMapGenerator", "ConfigMap"), ("/secretGenerator", "Secret")] {
-        for (at, entry) in kustomization.items_at(field) {
-            let mut object = Object::made(
-                json!({"kind": kind, "metadata": {"name": entry["name"]}}),
-                kustomization.place_of(&at),
-            );
-            for (key, value, place) in generated_entries(kustomization, &at, trust) {
-                let at = pointer::join("/stringData", &key);
-                pointer::set(&mut object.json, &at, value.into());
-                object.places.insert(at, place);
+        for document in yaml::documents(&text, &Arc::new(files::normal(file))) {
+            objects.extend(generated_objects(&document, trust));
+            if REFERABLE_KINDS.contains(&document.kind()) || document.at(SUBSTITUTE_FROM).is_some()
+            {
+                objects.push(document);
             }
-            all.push(object);
         }
     }
-    all
+    objects
 }
 
-/// The keys of a generator with their values.
-fn generated_entries(
-    kustomization: &Object,
-    at: &str,
-    trust: &Trust,
-) -> Vec<(String, String, Place)> {
-    let words = |field: &str| {
-        kustomization.items_at(&format!("{at}/{field}")).filter_map(|(_, word)| word.as_str())
-    };
-    let read = |name: &str| {
-        let file = files::normal(&kustomization.place.file.with_file_name(name));
-        Some((
-            trust.is_inside(&file).then(|| files::read_text(&file, trust.root()).ok())??,
-            Place::of_file(file),
-        ))
-    };
-    let mut all = Vec::new();
-    for (text, place) in words("envs").filter_map(read) {
-        let pairs = text
-            .lines()
-            .map(str::trim_start)
-            .filter(|line| !line.starts_with('#'))
-            .filter_map(|line| line.split_once('='));
-        all.extend(pairs.map(|(key, value)| (key.into(), value.into(), place.clone())));
+/// Returns the ConfigMaps and Secrets that a kustomization generates.
+fn generated_objects(kustomization: &Object, trust: &Trust) -> Vec<Object> {
+    let mut objects = Vec::new();
+    for (field, kind) in [("/configMapGenerator", "ConfigMap"), ("/secretGenerator", "Secret")] {
+        for (generator_at, generator) in kustomization.items_at(field) {
+            let mut object = Object::made(
+                json!({"kind": kind, "metadata": {"name": generator["name"]}}),
+                kustomization.place_of(&generator_at),
+            );
+            for entry in generator_entries(kustomization, &generator_at, trust) {
+                let at = pointer::join("/stringData", &entry.key);
+                pointer::set(&mut object.json, &at, entry.value.into());
+                object.places.insert(at, entry.place);
+            }
+            objects.push(object);
+        }
     }
-    for (key, value) in words("literals").filter_map(|word| word.split_once('=')) {
-        let unquoted = ['"', '\'']
-            .into_iter()
-            .find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote));
-        all.push((key.into(), unquoted.unwrap_or(value).into(), kustomization.place_of(at)));
-    }
-    for word in words("files") {
-        let (key, name) =
-            word.split_once('=').unwrap_or((word.rsplit('/').next().unwrap_or(word), word));
-        all.extend(read(name).map(|(text, place)| (key.into(), text, place)));
-    }
-    all
+    objects
 }
 
+/// One key of a generated ConfigMap or Secret.
+struct GeneratorDataEntry {
+    key: String,
+    value: String,
+    place: Place,
+}
+
+impl GeneratorDataEntry {
+    fn new(key: &str, value: &str, place: Place) -> Self {
+        Self { key: key.into(), value: value.into(), place }
+    }
+}
+
+/// Returns the keys of the generator at `at`: those of its `envs`, `literals` and `files`.
+fn generator_entries(kustomization: &Object, at: &str, trust: &Trust) -> Vec<GeneratorDataEntry> {
+    let mut entries = Vec::new();
+
+    for name in strings_at(kustomization, &format!("{at}/envs")) {
+        let Some((text, place)) = read_beside(kustomization, name, trust) else { continue };
+        let lines = text.lines().map(str::trim_start).filter(|line| !line.starts_with('#'));
+        for (key, value) in lines.filter_map(|line| line.split_once('=')) {
+            entries.push(GeneratorDataEntry::new(key, value, place.clone()));
+        }
+    }
+
+    for literal in strings_at(kustomization, &format!("{at}/literals")) {
+        let Some((key, value)) = literal.split_once('=') else { continue };
+        entries.push(GeneratorDataEntry::new(key, unquote(value), kustomization.place_of(at)));
+    }
+
+    // An item is `key=path`, or a path whose file name is the key.
+    for item in strings_at(kustomization, &format!("{at}/files")) {
+        let file_name = item.rsplit('/').next().unwrap_or(item);
+        let (key, name) = item.split_once('=').unwrap_or((file_name, item));
+        if let Some((text, place)) = read_beside(kustomization, name, trust) {
+            entries.push(GeneratorDataEntry::new(key, &text, place));
+        }
+    }
+    entries
+}
+
+fn strings_at<'o>(object: &'o Object, list_at: &str) -> Vec<&'o str> {
+    object.items_at(list_at).filter_map(|(_, item)| item.as_str()).collect()
+}
+
+/// Returns the text and the location of a file that a kustomization names. `None` if the file is
+/// outside the trusted folders or cannot be read.
+fn read_beside(kustomization: &Object, name: &str, trust: &Trust) -> Option<(String, Place)> {
+    let file = files::normal(&kustomization.place.file.with_file_name(name));
+    if !trust.is_inside(&file) {
+        return None;
+    }
+    let text = files::read_text(&file, trust.root()).ok()?;
+    Some((text, Place::of_file(file)))
+}
+
+fn unquote(value: &str) -> &str {
+    ['"', '\'']
+        .into_iter()
+        .find_map(|quote| value.strip_prefix(quote)?.strip_suffix(quote))
+        .unwrap_or(value)
+}
+
+/// Returns the manifest files below a folder, or the path itself if it cannot be walked.
 fn files_at(path: &Path, root: &Root) -> Vec<PathBuf> {
-    let tree = files::walk_into(&Path::new(".").join(path), root, |path, is_folder| {
-        !is_folder
-            || !path
-                .file_name()
-                .is_some_and(|name| is_of_tools(&name.to_string_lossy()) || name == "node_modules")
+    let tree = files::walk_into(&Path::new(".").join(path), root, |entry, is_folder| {
+        !is_folder || !is_tool_folder(entry)
     });
     tree.map_or_else(|_| vec![path.to_owned()], |tree| tree.files)
 }
 
-/// The object that `from` refers to: in `--with`, in one of the sets, or else the nearest one in
-/// the repository.
+fn is_tool_folder(folder: &Path) -> bool {
+    let Some(name) = folder.file_name() else { return false };
+    is_of_tools(&name.to_string_lossy()) || name == "node_modules"
+}
+
+/// Finds the object that `from` refers to. It is searched in the files of `--with`, then in each of
+/// the `sets`, and then in the whole repository.
 ///
 /// # Errors
-/// Several that differ are equally near.
+/// Several matching objects differ and are equally near to `from`.
 pub(super) fn object(
     sets: &[&[Object]],
     from: &Object,
@@ -166,69 +228,104 @@ pub(super) fn object(
     name: &str,
     options: &LoadOptions,
 ) -> Result<Option<Object>, String> {
-    let nearest = |objects: &[Object]| {
-        // A kustomization may add the namespace.
-        let has_namespace =
-            |object: &Object| namespace.is_empty() || ["", namespace].contains(&object.namespace());
-        let nearness = |object: &Object| {
-            object.place.file.iter().zip(from.place.file.iter()).take_while(|(a, b)| a == b).count()
-        };
-        let all: Vec<&Object> = objects
-            .iter()
-            .filter(|object| {
-                object.kind() == kind && object.name() == name && has_namespace(object)
-            })
-            .collect();
-        let Some(best) = all.iter().max_by_key(|object| nearness(object)) else { return Ok(None) };
-        let differs = |other: &Object| {
-            ["spec", "data", "stringData"].iter().any(|field| other.json[field] != best.json[field])
-        };
-        match all.iter().find(|other| nearness(other) == nearness(best) && differs(other)) {
-            Some(other) => Err(format!(
-                "{kind} {name} is at {} and at {}; name the right file with --with",
-                other.place, best.place
-            )),
-            None => Ok(Some((*best).clone())),
-        }
-    };
-    let with: Vec<PathBuf> =
+    let reference = FluxReference { from, kind, namespace, name };
+
+    let with_files: Vec<PathBuf> =
         options.charts.with.iter().flat_map(|path| files_at(path, options.root())).collect();
-    for objects in [&read(&with, &options.trust)[..]].iter().chain(sets) {
-        if let Some(found) = nearest(objects)? {
-            return Ok(Some(found));
+    if let Some(object) = reference.nearest_in(&read_objects(&with_files, &options.trust))? {
+        return Ok(Some(object));
+    }
+
+    for objects in sets {
+        if let Some(object) = reference.nearest_in(objects)? {
+            return Ok(Some(object));
         }
     }
-    nearest(&index_around(&from.place.file, &options.trust))
+
+    reference.nearest_in(&repository_objects(&from.place.file, &options.trust))
 }
 
-/// The files of the repository that define an object from which any Flux Kustomization takes
-/// variables.
+/// A reference by which the object `from` names another object.
+struct FluxReference<'q> {
+    from: &'q Object,
+    kind: &'q str,
+    /// Empty for any namespace.
+    namespace: &'q str,
+    name: &'q str,
+}
+
+impl FluxReference<'_> {
+    /// Returns the matching object whose file is nearest to that of `from`. Fails if an equally
+    /// near one has other content.
+    fn nearest_in(&self, objects: &[Object]) -> Result<Option<Object>, String> {
+        let candidates: Vec<&Object> =
+            objects.iter().filter(|object| self.matches(object)).collect();
+        let Some(best) = candidates.iter().copied().max_by_key(|object| self.nearness(object))
+        else {
+            return Ok(None);
+        };
+
+        for other in candidates {
+            if self.nearness(other) == self.nearness(best) && content_differs(other, best) {
+                return Err(format!(
+                    "{} {} is at {} and at {}; name the right file with --with",
+                    self.kind, self.name, other.place, best.place
+                ));
+            }
+        }
+        Ok(Some(best.clone()))
+    }
+
+    fn matches(&self, object: &Object) -> bool {
+        // An object without a namespace may get one from a kustomization.
+        let may_be_in_namespace = self.namespace.is_empty()
+            || object.namespace().is_empty()
+            || object.namespace() == self.namespace;
+        object.kind() == self.kind && object.name() == self.name && may_be_in_namespace
+    }
+
+    /// Counts the leading path components that the files of `object` and `from` share.
+    fn nearness(&self, object: &Object) -> usize {
+        let components = object.place.file.iter().zip(self.from.place.file.iter());
+        components.take_while(|(left, right)| left == right).count()
+    }
+}
+
+fn content_differs(left: &Object, right: &Object) -> bool {
+    ["spec", "data", "stringData"].iter().any(|field| left.json[field] != right.json[field])
+}
+
+/// Returns the files of the repository that define an object from which any Flux Kustomization
+/// takes variables.
 pub(in crate::manifest) fn files_with_variables(from: &Path, trust: &Trust) -> BTreeSet<PathBuf> {
-    let index = index_around(from, trust);
-    let references = index.iter().flat_map(|object| list(&object.json, SUBSTITUTE_FROM));
-    let named: BTreeSet<_> =
+    let objects = repository_objects(from, trust);
+    let references = objects.iter().flat_map(|object| list(&object.json, SUBSTITUTE_FROM));
+    let kinds_and_names: BTreeSet<_> =
         references.map(|reference| (text(reference, "/kind"), text(reference, "/name"))).collect();
-    index
+
+    objects
         .iter()
-        .filter(|object| named.contains(&(object.kind(), object.name())))
+        .filter(|object| kinds_and_names.contains(&(object.kind(), object.name())))
         .map(|object| object.place.file.to_path_buf())
         .collect()
 }
 
-/// Empty outside a repository.
-fn index_around(file: &Path, trust: &Trust) -> Arc<Vec<Object>> {
+/// Returns the cached objects of the repository that has this file. Empty outside a repository.
+fn repository_objects(file: &Path, trust: &Trust) -> Arc<Vec<Object>> {
     let root = trust.root();
-    let Some(top) =
-        folders_above(file, root).pop().filter(|top| top.join(".git").under(root).exists())
+    let Some(top) = folders_above(file, root).pop().filter(|top| is_repository_top(top, root))
     else {
         return Arc::default();
     };
-    let mut index = INDEX.lock().unwrap_or_else(PoisonError::into_inner);
-    // What was read with full trust may hold files from outside.
-    let key = (root.folder().unwrap_or_default(), top, trust.is_confined());
-    Arc::clone(
-        index
-            .entry(key)
-            .or_insert_with_key(|(_, top, _)| Arc::new(read(&files_at(top, root), trust))),
-    )
+
+    let mut cache = REPOSITORY_OBJECTS.lock().unwrap_or_else(PoisonError::into_inner);
+    let key = RepositoryKey {
+        current_folder: root.folder().unwrap_or_default(),
+        top,
+        is_confined: trust.is_confined(),
+    };
+    let objects = cache
+        .entry(key)
+        .or_insert_with_key(|key| Arc::new(read_objects(&files_at(&key.top, root), trust)));
+    Arc::clone(objects)
 }

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 pub(in crate::manifest) const SOURCE_IGNORE: &str = ".sourceignore";
 
-/// Those of the folders above a path, the outermost first.
+/// Returns the `.sourceignore` files in the folders above a path, the outermost first.
 pub(super) fn files_above(path: &Path, root: &Root) -> Vec<PathBuf> {
     folders_above(path, root)
         .iter()
@@ -24,13 +24,15 @@ pub(super) fn files_above(path: &Path, root: &Root) -> Vec<PathBuf> {
 pub(super) struct SourceIgnore(Ignore);
 
 impl SourceIgnore {
+    /// Whether a `.sourceignore` in one of the folders above a path excludes it.
     pub(super) fn ignores(&mut self, path: &Path, root: &Root) -> bool {
-        let lists = files_above(path, root);
-        !lists.is_empty()
-            && self.0.ignores(
-                &lists,
-                &root.real(&path.with_file_name("")).join(path.file_name().unwrap_or_default()),
-                root,
-            )
+        let ignore_files = files_above(path, root);
+        if ignore_files.is_empty() {
+            return false;
+        }
+
+        let real_folder = root.real(&path.with_file_name(""));
+        let real_path = real_folder.join(path.file_name().unwrap_or_default());
+        self.0.ignores(&ignore_files, &real_path, root)
     }
 }

@@ -1,4 +1,7 @@
-//! The objects of a set after its releases were upgraded.
+//! Works out the objects of a manifest set after its releases were upgraded.
+//!
+//! A chart may render other objects in an upgrade than in an installation: it can generate new
+//! passwords, look at the revision or the time, and look up the objects in the cluster.
 
 use super::install::{Installed, Releases};
 use crate::manifest::{
@@ -8,36 +11,41 @@ use crate::manifest::{
 use std::collections::HashSet;
 
 impl Releases {
-    /// `set` as an upgrade over `old` applies it; `None` if that is `set`. Only releases with an
-    /// object that `matters` are rendered.
+    /// Returns `set` as an upgrade over `old` would apply it. `None` if that is `set` itself.
+    ///
+    /// Only the releases that have an object that `matters` are rendered again.
     pub(crate) async fn upgraded(
         &self,
         set: &ManifestSet,
         old: &ManifestSet,
         matters: impl Fn(&Object) -> bool,
     ) -> Result<Option<ManifestSet>, String> {
-        let (present, changed) = (keys(set), changed(old, set));
+        let present_keys = keys(set);
+        let changed_keys = keys_of_changed(old, set);
+
         let mut upgraded = None;
         for Installed { prepared, objects, place, .. } in &self.installed {
             let installed = settled(objects.clone());
-            let own = keys(&installed);
+            let own_keys = keys(&installed);
+
             // A controller does not upgrade one release because another one has changed.
-            let is_untouched = place.is_some() && !changed.is_empty() && own.is_disjoint(&changed);
+            let only_others_changed =
+                !changed_keys.is_empty() && own_keys.is_disjoint(&changed_keys);
+            let is_untouched = place.is_some() && only_others_changed;
             if is_untouched || !installed.objects.iter().any(&matters) {
                 continue;
             }
-            // The installation saw no objects of others either. They would look like a change.
+
+            // The installation did not see the objects of other releases either. Here they would
+            // look like a change.
             let live: Vec<&Object> = old
                 .objects
                 .iter()
-                .filter(|old| own.contains(&old.key()) || !present.contains(&old.key()))
+                .filter(|old| own_keys.contains(&old.key()) || !present_keys.contains(&old.key()))
                 .collect();
-            if let Some(new) = prepared.upgrade(&live).await? {
-                merge(
-                    upgraded.get_or_insert_with(|| set.clone()),
-                    &installed,
-                    &settled(new.objects),
-                );
+            if let Some(rendered) = prepared.upgrade(&live).await? {
+                let target = upgraded.get_or_insert_with(|| set.clone());
+                apply_differences(target, &installed, &settled(rendered.objects));
             }
         }
         Ok(upgraded)
@@ -48,8 +56,8 @@ fn keys(set: &ManifestSet) -> HashSet<ObjectKey> {
     set.objects.iter().map(Object::key).collect()
 }
 
-/// The objects of both sets that differ.
-fn changed(old: &ManifestSet, new: &ManifestSet) -> HashSet<ObjectKey> {
+/// Returns the keys of the objects that are in both sets and differ.
+fn keys_of_changed(old: &ManifestSet, new: &ManifestSet) -> HashSet<ObjectKey> {
     let old = Index::of(old);
     new.objects
         .iter()
@@ -58,37 +66,50 @@ fn changed(old: &ManifestSet, new: &ManifestSet) -> HashSet<ObjectKey> {
         .collect()
 }
 
+/// Returns the objects as a set, each with the namespace in which it would be applied.
 fn settled(objects: Vec<Object>) -> ManifestSet {
     let mut set = ManifestSet { objects, remarks: Vec::new() };
     set.settle();
     set
 }
 
-/// Applies what an upgrade renders differently. A field that a patch or `--with` has replaced
-/// stays.
-fn merge(set: &mut ManifestSet, installed: &ManifestSet, upgraded: &ManifestSet) {
-    for field in installed.differences(upgraded) {
-        let Some(index) = set.objects.iter().position(|object| object.key() == field.key) else {
-            set.objects.extend(
-                upgraded.get(&field.key).filter(|_| installed.get(&field.key).is_none()).cloned(),
-            );
+/// Applies to `set` the differences between the installation and the upgrade of one release.
+fn apply_differences(set: &mut ManifestSet, installed: &ManifestSet, upgraded: &ManifestSet) {
+    for difference in installed.differences(upgraded) {
+        let key = &difference.key;
+        let Some(index) = set.objects.iter().position(|object| object.key() == *key) else {
+            let is_added_by_upgrade = installed.get(key).is_none();
+            if is_added_by_upgrade {
+                set.objects.extend(upgraded.get(key).cloned());
+            }
             continue;
         };
         let object = &mut set.objects[index];
-        match field.after {
-            None if field.pointer.is_empty() => {
-                let annotations = json::map(&object.json, "/metadata/annotations");
-                if !annotations.contains_key("helm.sh/hook")
-                    && !annotations.contains_key("helm.sh/resource-policy")
-                {
-                    set.objects.remove(index);
-                }
+
+        let is_dropped_by_upgrade = difference.pointer.is_empty() && difference.after.is_none();
+        if is_dropped_by_upgrade {
+            if !is_kept_by_helm(object) {
+                set.objects.remove(index);
             }
-            _ if object.json.pointer(&field.pointer) != field.before.as_ref() => {}
-            Some(value) => _ = pointer::set(&mut object.json, &field.pointer, value),
-            None => _ = pointer::remove(&mut object.json, &field.pointer),
+            continue;
+        }
+
+        // A field that a patch or `--with` has replaced stays as it is.
+        if object.json.pointer(&difference.pointer) != difference.before.as_ref() {
+            continue;
+        }
+        if let Some(value) = difference.after {
+            pointer::set(&mut object.json, &difference.pointer, value);
+        } else {
+            pointer::remove(&mut object.json, &difference.pointer);
         }
     }
+}
+
+/// Whether Helm leaves an object in the cluster when the chart no longer renders it.
+fn is_kept_by_helm(object: &Object) -> bool {
+    let annotations = json::map(&object.json, "/metadata/annotations");
+    annotations.contains_key("helm.sh/hook") || annotations.contains_key("helm.sh/resource-policy")
 }
 
 #[cfg(test)]

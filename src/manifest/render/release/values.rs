@@ -1,4 +1,7 @@
-//! The values of a release, each with the line that sets it.
+//! Reads, merges and checks the Helm values of a release.
+//!
+//! A document of values is kept as an [`Object`], so that each value has the line that sets it. A
+//! single value is addressed by its JSON pointer, such as `/auth/password`.
 
 use super::budget::Budget;
 use crate::{
@@ -23,18 +26,20 @@ use std::{
 /// The remedy for a release whose values cannot be worked out here.
 pub(super) const RENDER_IT: &str = "render it with your deployment tool and test the output";
 
+/// One source of values for a release.
 #[derive(Clone, Debug)]
 pub(super) enum Values {
     File(PathBuf),
     /// A file within the chart.
     OfChart(PathBuf),
+    /// Values that are written in another object, such as the declaration of the release.
     Inline(Object),
 }
 
-/// A new value with its pointer.
+/// The JSON pointer to a value, and the new value.
 pub(crate) type Change = (String, Value);
 
-/// The changes as a document of values.
+/// Builds a document of values that has only these changes.
 pub(super) fn overlay(changes: &[Change]) -> Value {
     let mut values = Value::Null;
     for (at, value) in changes {
@@ -43,7 +48,8 @@ pub(super) fn overlay(changes: &[Change]) -> Value {
     values
 }
 
-/// Values with which a chart renders a repair, and what their rollout needs.
+/// Changes to the values with which the chart was seen to render a repair, and the risks and
+/// preparations of their rollout.
 #[derive(Clone, Debug)]
 pub(crate) struct Proven {
     pub(crate) changes: Vec<Change>,
@@ -51,15 +57,15 @@ pub(crate) struct Proven {
     pub(crate) preparations: Vec<String>,
 }
 
-/// What the searches for values of one release share.
+/// The time budget and the caches that all searches for repairing values of one release share.
 #[derive(Debug, Default)]
 pub(crate) struct Searches {
     pub(crate) budget: Budget,
-    /// The result for each finding.
+    /// The result of the search for each finding. `None` if no values repair it.
     pub(crate) found: BTreeMap<String, Option<Proven>>,
-    /// The objects for each overlay.
+    /// The objects for each set of changes that was tried. `None` if it was not rendered.
     pub(super) rendered: BTreeMap<String, Option<ManifestSet>>,
-    /// A second rendering without changes, which shows what is random.
+    /// A second rendering without changes, which shows the fields that are random.
     pub(super) unchanged: Option<ManifestSet>,
 }
 
@@ -68,181 +74,216 @@ pub(crate) struct Searches {
 pub(super) struct Set {
     /// `key=value`.
     pub(super) text: String,
+    /// Whether it is passed with `--set-string`, so that Helm reads no number or boolean from it.
     pub(super) is_string: bool,
-    /// `None` on the command line.
+    /// The line that sets it. `None` if it is in no file, as on the command line.
     pub(super) place: Option<Place>,
 }
 
 impl Set {
-    /// Its key and its value.
+    /// Returns the key and the value.
     pub(super) fn pair(&self) -> (&str, &str) {
         self.text.split_once('=').unwrap_or((&self.text, ""))
     }
 
-    /// From an entry with `name` and `value`.
+    /// Reads the entry at `at`, which has a `name` and a `value`, as in Argo CD and helmfile.
     pub(super) fn of_entry(object: &Object, at: &str) -> Self {
         let entry = object.at(at).unwrap_or(&Value::Null);
-        let value =
+        let written =
             entry["value"].as_str().map_or_else(|| entry["value"].to_string(), str::to_owned);
-        let value = if value.starts_with('{') {
-            value
-        } else {
-            value.replace("\\,", ",").replace(',', "\\,")
-        };
-        let (text, place) = (
-            format!("{}={value}", json::text(entry, "/name")),
-            object.place_of(&format!("{at}/value")),
-        );
-        Self { text, is_string: entry["forceString"] == true, place: Some(place) }
+
+        // Outside a list, every comma is escaped exactly once.
+        let is_list = written.starts_with('{');
+        let value = if is_list { written } else { written.replace("\\,", ",").replace(',', "\\,") };
+
+        Self {
+            text: format!("{}={value}", json::text(entry, "/name")),
+            is_string: entry["forceString"] == true,
+            place: Some(object.place_of(&format!("{at}/value"))),
+        }
     }
 
-    /// The same as a document. List indices stay part of their key.
+    /// Returns a document that has only this value. List indices stay part of their key.
     pub(super) fn document(&self) -> Object {
         let (key, text) = self.pair();
-        let typed = serde_json::from_str::<Value>(text)
-            .ok()
-            .filter(|value| !self.is_string && (value.is_boolean() || value.is_number()));
+        let value = match serde_json::from_str::<Value>(text) {
+            Ok(typed @ (Value::Bool(_) | Value::Number(_))) if !self.is_string => typed,
+            _ => text.into(),
+        };
+
         let mut json = Value::Null;
-        pointer::set(&mut json, &pointer_of(key), typed.unwrap_or(text.into()));
+        pointer::set(&mut json, &pointer_of(key), value);
         Object::made(json, self.place.clone().unwrap_or_default())
     }
 }
 
-/// The values at a field of an object: a map, or YAML in a string.
+/// Reads the values in a field of an object, which is a map or a string with YAML. `None` if the
+/// field is missing or null.
 pub(super) fn inline(object: &Object, at: &str) -> Result<Option<Values>, String> {
     let place = object.place_of(at);
-    Ok(Some(Values::Inline(match object.at(at) {
+    let document = match object.at(at) {
         None | Some(Value::Null) => return Ok(None),
         Some(Value::String(text)) => parse(text, &place)?,
-        Some(json) => {
-            let below = format!("{at}/");
-            let places = object
-                .places
-                .range(below.clone()..)
-                .take_while(|(pointer, _)| pointer.starts_with(&below));
-            let places = places
-                .map(|(pointer, place)| (pointer[at.len()..].to_owned(), place.clone()))
-                .collect();
-            Object { json: json.clone(), places, place }
-        }
-    })))
-}
-
-/// The first document of a text that begins below the line of `above`.
-pub(super) fn parse(text: &str, above: &Place) -> Result<Object, String> {
-    Ok(documents(text, above)?
-        .into_iter()
-        .next()
-        .unwrap_or_else(|| Object::made(Value::Null, above.clone())))
-}
-
-/// All of its documents.
-pub(super) fn documents(text: &str, above: &Place) -> Result<Vec<Object>, String> {
-    let not_yaml = |error: YamlError| {
-        format!("{}: {}", Place { line: above.line + error.place.line, ..error.place }, error.words)
+        Some(json) => Object { json: json.clone(), places: places_below(object, at), place },
     };
-    let (mut documents, _) = yaml::read(text, &above.file).map_err(not_yaml)?;
-    for place in documents
-        .iter_mut()
-        .flat_map(|object| object.places.values_mut().chain([&mut object.place]))
-        .filter(|_| above.line > 0)
-    {
-        (place.line, place.column) = (place.line + above.line, 0);
+    Ok(Some(Values::Inline(document)))
+}
+
+/// Returns the locations of the fields below `at`, by their JSON pointers relative to `at`.
+fn places_below(object: &Object, at: &str) -> BTreeMap<String, Place> {
+    let prefix = format!("{at}/");
+    object
+        .places
+        .range(prefix.clone()..)
+        .take_while(|(pointer, _)| pointer.starts_with(&prefix))
+        .map(|(pointer, place)| (pointer[at.len()..].to_owned(), place.clone()))
+        .collect()
+}
+
+/// Parses the first YAML document of a text, like [`documents`]. An empty text gives null.
+pub(super) fn parse(text: &str, above: &Place) -> Result<Object, String> {
+    let first = documents(text, above)?.into_iter().next();
+    Ok(first.unwrap_or_else(|| Object::made(Value::Null, above.clone())))
+}
+
+/// Parses all YAML documents of a text that begins below the line of `above`. That line is 0 if the
+/// text is a whole file.
+pub(super) fn documents(text: &str, above: &Place) -> Result<Vec<Object>, String> {
+    let (mut documents, _) =
+        yaml::read(text, &above.file).map_err(|error| yaml_error_message(error, above))?;
+
+    // A text that is embedded in another file has known lines there, but no known columns.
+    if above.line > 0 {
+        for document in &mut documents {
+            for place in document.places.values_mut().chain([&mut document.place]) {
+                place.line += above.line;
+                place.column = 0;
+            }
+        }
     }
     Ok(documents)
 }
 
-/// Lays values over others, as Helm does.
+fn yaml_error_message(error: YamlError, above: &Place) -> String {
+    let place = Place { line: above.line + error.place.line, ..error.place };
+    format!("{place}: {}", error.words)
+}
+
+/// Merges `upper` into `lower` as Helm does: maps are merged, and any other value is replaced.
 pub(super) fn merge(lower: &mut Value, upper: &Value) {
     match (lower, upper) {
         (Value::Object(lower), Value::Object(upper)) => {
-            upper
-                .iter()
-                .for_each(|(key, value)| merge(lower.entry(key).or_insert(Value::Null), value));
+            for (key, value) in upper {
+                merge(lower.entry(key).or_insert(Value::Null), value);
+            }
         }
         (lower, _) => lower.clone_from(upper),
     }
 }
 
-/// The same with each document that is not empty.
+/// Merges each document into `lower`. A document that is not a map, such as an empty one, is
+/// skipped.
 pub(super) fn lay_over<'o>(lower: &mut Value, documents: impl IntoIterator<Item = &'o Object>) {
-    documents
-        .into_iter()
-        .filter(|document| document.json.is_object())
-        .for_each(|document| merge(lower, &document.json));
+    for document in documents {
+        if document.json.is_object() {
+            merge(lower, &document.json);
+        }
+    }
 }
 
-/// The pointer for a key such as `auth.password`.
+/// Returns the JSON pointer for a key such as `auth.password`.
 pub(super) fn pointer_of(key: &str) -> String {
-    key.split('.').fold(String::new(), |at, key| pointer::join(&at, key))
+    key.split('.').fold(String::new(), |at, field| pointer::join(&at, field))
 }
 
-/// Several documents as one, merged as Helm 4 does it. Helm 3 would read only the first.
+/// Merges the documents of one file into one text, as Helm 4 does. Helm 3 would read only the first
+/// document. `None` unless there are several documents and all are maps.
 pub(super) fn merged(documents: &[Object]) -> Option<String> {
-    (documents.len() > 1 && documents.iter().all(|document| document.json.is_object())).then(|| {
-        let mut all = Value::Null;
-        documents.iter().for_each(|document| merge(&mut all, &document.json));
-        all.to_string()
-    })
+    if documents.len() <= 1 || !documents.iter().all(|document| document.json.is_object()) {
+        return None;
+    }
+
+    let mut values = Value::Null;
+    lay_over(&mut values, documents);
+    Some(values.to_string())
 }
 
+/// Reads the first YAML document of a file.
 pub(super) fn read(file: &Path, root: &Root) -> Result<Object, String> {
     let text = files::read_text(file, root).map_err(|error| error.to_string())?;
     parse(&text, &Place { file: Arc::new(files::normal(file)), line: 0, column: 0 })
 }
 
-/// A path that a file of the repository names.
+/// Checks that the run may read a path that a file of the repository names, and returns the path.
 pub(super) fn admitted(path: PathBuf, trust: &Trust) -> Result<PathBuf, String> {
     if trust.admits_path(&path) { Ok(path) } else { Err(trust.refuse_path(&path)) }
 }
 
-/// Every value that is no map, by its pointer.
+/// Returns every value that is not a map, by its JSON pointer.
 pub(super) fn leaves(json: &Value) -> BTreeMap<String, &Value> {
-    let (mut open, mut leaves) = (vec![(String::new(), json)], BTreeMap::new());
-    while let Some((at, value)) = open.pop() {
-        match value {
-            Value::Object(fields) => {
-                open.extend(fields.iter().map(|(key, value)| (pointer::join(&at, key), value)));
-            }
-            value => leaves.extend((!at.is_empty()).then_some((at, value))),
+    let mut leaves = BTreeMap::new();
+    let mut pending = vec![(String::new(), json)];
+    while let Some((at, value)) = pending.pop() {
+        if let Value::Object(fields) = value {
+            pending.extend(fields.iter().map(|(key, field)| (pointer::join(&at, key), field)));
+        } else if !at.is_empty() {
+            leaves.insert(at, value);
         }
     }
     leaves
 }
 
-/// Takes out the values of each Redis that is turned off, or that runs elsewhere.
-pub(super) fn without_absent_redis(values: &mut Value, is_top: bool) {
-    let is_absent = |key: &str, redis: &Value| {
-        let is_off =
-            ["enabled", "deploy", "install", "create"].iter().any(|switch| redis[switch] == false)
-                && ["deploy", "install", "create"].iter().all(|switch| redis[switch] != true);
-        // At the top, a host may be that of a subchart.
-        let is_address = !is_top
-            && !json::text(redis, "/host").is_empty()
-            && redis["deploy"] != true
-            && redis["image"].is_null();
-        let is_login = !is_top && mentions(key, CREDENTIALS);
-        mentions_redis(key) && (is_off || is_login || is_address || redis["type"] == "external")
-    };
-    if let Value::Object(fields) = values {
-        fields.retain(|key, value| !is_absent(key, value));
-        fields.values_mut().for_each(|value| without_absent_redis(value, false));
+/// Removes the values of each Redis that is turned off or runs outside the release.
+pub(super) fn without_absent_redis(values: &mut Value) {
+    let Value::Object(fields) = values else { return };
+    // At the top level, a host may be that of a subchart, so it does not rule out a Redis.
+    fields.retain(|key, value| !(mentions_redis(key) && is_off_or_external(value)));
+    for value in fields.values_mut() {
+        remove_nested_absent_redis(value);
     }
 }
 
-/// Refuses values that Helm would take for text although they stand for something else.
+fn remove_nested_absent_redis(values: &mut Value) {
+    let Value::Object(fields) = values else { return };
+    fields.retain(|key, value| {
+        let is_absent = is_off_or_external(value) || is_client_setting(key, value);
+        !(mentions_redis(key) && is_absent)
+    });
+    for value in fields.values_mut() {
+        remove_nested_absent_redis(value);
+    }
+}
+
+fn is_off_or_external(redis: &Value) -> bool {
+    let has_switch_off =
+        ["enabled", "deploy", "install", "create"].iter().any(|switch| redis[switch] == false);
+    let is_deployed = ["deploy", "install", "create"].iter().any(|switch| redis[switch] == true);
+    (has_switch_off && !is_deployed) || redis["type"] == "external"
+}
+
+/// Whether a value only says how to reach a Redis: it is a credential or an address.
+fn is_client_setting(key: &str, redis: &Value) -> bool {
+    let has_host = !json::text(redis, "/host").is_empty();
+    let is_address = has_host && redis["deploy"] != true && redis["image"].is_null();
+    is_address || mentions(key, CREDENTIALS)
+}
+
+/// Refuses values that Helm would take for plain text although they stand for something else: an
+/// encrypted value, or a switch that is an unsubstituted variable.
+///
+/// `is_switch` says whether the value at a JSON pointer is a boolean in the chart's defaults.
 pub(super) fn check(values: &Object, is_switch: impl Fn(&str) -> bool) -> Result<(), String> {
-    for (at, text) in
-        leaves(&values.json).into_iter().filter_map(|(at, value)| Some((at, value.as_str()?)))
-    {
-        let (key, place) = (pointer::dotted(&values.json, &at), values.place_of(&at));
+    for (at, value) in leaves(&values.json) {
+        let Some(text) = value.as_str() else { continue };
+        let key = pointer::dotted(&values.json, &at);
+        let place = values.place_of(&at);
+
         if text.starts_with("ENC[") {
             return Err(format!(
                 "the value {key} at {place} is encrypted; decrypt a copy and test that"
             ));
-        } else if text.starts_with("${")
-            && (key.to_lowercase().ends_with("enabled") || is_switch(&at))
-        {
+        }
+        if text.starts_with("${") && (key.to_lowercase().ends_with("enabled") || is_switch(&at)) {
             return Err(format!(
                 "the value {key} at {place} is a variable with no known value; supply its source \
                  by --with FILE, or substitute it in a copy"

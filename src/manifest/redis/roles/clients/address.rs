@@ -3,113 +3,111 @@
 use super::settings::is_placeholder;
 use crate::base::{products, redact::percent_decoded};
 
+/// The parts of an address, as a client is given it.
 #[derive(Clone, Default, PartialEq)]
 #[cfg_attr(test, derive(Debug))]
 pub(in crate::manifest) struct Address {
-    /// Each with its port, if one is written. A host may be a placeholder.
+    /// Each host with its port, if one is written. A host may be a placeholder.
     pub(in crate::manifest) hosts: Vec<(String, Option<u16>)>,
-    /// Its scheme says that it is a Redis.
+    /// Whether the address is a URL with a scheme of Redis or Sentinel.
     pub(in crate::manifest) is_url: bool,
+    /// Whether the hosts are Sentinels.
     pub(in crate::manifest) has_sentinels: bool,
+    /// The name of the master that the Sentinels are asked for.
     pub(in crate::manifest) master: Option<String>,
     pub(in crate::manifest) user: Option<String>,
     pub(in crate::manifest) password: Option<String>,
     pub(in crate::manifest) database: Option<u32>,
+    /// Whether the client uses TLS. `None` if the address does not say.
     pub(in crate::manifest) tls: Option<bool>,
     /// Why clients cannot parse the URL.
     pub(in crate::manifest) flaw: Option<&'static str>,
 }
 
 impl Address {
-    /// `None` if the text is no such address.
+    /// Parses a text that is an address as a whole. `None` if it is not one.
     pub(in crate::manifest) fn parse(text: &str) -> Option<Self> {
-        let (text, mut address) =
-            (text.trim().trim_start_matches('[').trim_end_matches(']'), Self::default());
-        let parts = || {
-            text.split([',', ';'])
-                .map(|part| part.trim().trim_matches(['"', '\'']))
-                .filter(|part| !part.is_empty())
-        };
-        if parts().all(|part| part.contains("://")) {
-            parts().try_for_each(|url| address.read_url(url))?;
-        } else if parts().next()?.contains("://") {
+        let text = text.trim().trim_start_matches('[').trim_end_matches(']');
+        let parts: Vec<&str> =
+            text.split([',', ';']).map(unquote).filter(|part| !part.is_empty()).collect();
+
+        let mut address = Self::default();
+        if parts.iter().all(|part| part.contains("://")) {
+            for url in parts {
+                address.read_url(url)?;
+            }
+        } else if parts.first()?.contains("://") {
+            // One URL may list several hosts.
             address.read_url(text)?;
         } else {
-            for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
-                match part.split_once('=') {
-                    Some((name, value)) => {
-                        address.tls.get_or_insert(false);
-                        address.read_option(name, value);
-                    }
-                    None => address
-                        .hosts
-                        .extend(part.split([' ', ';']).map(host).collect::<Option<Vec<_>>>()?),
+            address.read_connection_string(text)?;
+        }
+
+        if address.is_url || !address.hosts.is_empty() { Some(address) } else { None }
+    }
+
+    /// Finds the addresses in any text, such as a script. A word counts if it has a scheme, a port
+    /// or a dot. With `accepts_bare_names`, every word that is a valid host name counts.
+    pub(super) fn within(text: &str, accepts_bare_names: bool) -> impl Iterator<Item = Self> {
+        text.split(|letter: char| letter.is_whitespace() || ",;\"'=()[]{}".contains(letter))
+            .filter(move |word| accepts_bare_names || word.contains(['.', ':']))
+            .filter_map(move |word| Self::from_word(word, accepts_bare_names))
+    }
+
+    fn from_word(word: &str, accepts_bare_names: bool) -> Option<Self> {
+        let has_scheme = word.contains("://");
+        let after_scheme = word.split_once("://").map_or(word, |(_, rest)| rest);
+        let after_login = after_scheme.rsplit_once('@').map_or(after_scheme, |(_, rest)| rest);
+        let (host_and_port, path) = after_login.split_once(['/', '?']).unwrap_or((after_login, ""));
+
+        let (name, port) = match parse_literal_host(host_and_port) {
+            Some(host) => host,
+            // The port of a URL may be filled in later.
+            None if has_scheme => {
+                let (name, _) = host_and_port.split_once(':')?;
+                parse_literal_host(name)?
+            }
+            None => return None,
+        };
+
+        let looks_like_a_host = has_scheme || port.is_some() || name.contains('.');
+        if !accepts_bare_names && !looks_like_a_host {
+            return None;
+        }
+        Some(Self { hosts: vec![(name, port)], database: path.parse().ok(), ..Self::default() })
+    }
+
+    /// Reads hosts and options, such as `a:6379,b:6379,password=x`. `None` if a host is invalid.
+    fn read_connection_string(&mut self, text: &str) -> Option<()> {
+        for part in text.split(',').map(str::trim).filter(|part| !part.is_empty()) {
+            if let Some((name, value)) = part.split_once('=') {
+                self.tls.get_or_insert(false);
+                self.read_option(name, value);
+            } else {
+                for host in part.split([' ', ';']) {
+                    self.hosts.push(parse_host(host)?);
                 }
             }
         }
-        (address.is_url || !address.hosts.is_empty()).then_some(address)
+        Some(())
     }
 
-    /// The hosts in any text, such as a script: words with a scheme, a port or dots. With `bare`,
-    /// each word counts.
-    pub(super) fn within(text: &str, bare: bool) -> impl Iterator<Item = Self> {
-        let words =
-            text.split(|letter: char| letter.is_whitespace() || ",;\"'=()[]{}".contains(letter));
-        words
-            .filter(move |word| bare || word.contains(['.', ':']))
-            .filter_map(move |word| Self::of_word(word, bare))
-    }
-
-    fn of_word(word: &str, bare: bool) -> Option<Self> {
-        let has_scheme = word.contains("://");
-        let rest = word.split_once("://").map_or(word, |(_, rest)| rest);
-        let rest = rest.rsplit_once('@').map_or(rest, |(_, rest)| rest);
-        let (authority, path) = rest.split_once(['/', '?']).unwrap_or((rest, ""));
-        // The port of a URL may be filled in later.
-        let without_port = authority.split_once(':').filter(|_| has_scheme).map(|(name, _)| name);
-        let (name, port) = [authority]
-            .into_iter()
-            .chain(without_port)
-            .filter(|text| !is_placeholder(text))
-            .find_map(host)?;
-        let looks_like_a_host = has_scheme || port.is_some() || name.contains('.');
-        (bare || looks_like_a_host).then(|| Self {
-            hosts: vec![(name, port)],
-            database: path.parse().ok(),
-            ..Self::default()
-        })
-    }
-
+    /// Reads `SCHEME://LOGIN@HOSTS/PATH?QUERY#FRAGMENT`. `None` if the scheme does not fit.
     fn read_url(&mut self, url: &str) -> Option<()> {
         let (scheme, rest) = url.split_once("://")?;
-        let scheme = scheme.to_lowercase();
-        let has = |words: &[&str]| scheme.split(['+', '-']).any(|word| words.contains(&word));
-        let has_tls_scheme = scheme
-            .split(['+', '-'])
-            .filter_map(|word| word.strip_suffix('s'))
-            .any(|word| products::SCHEMES.contains(&word));
-        self.is_url = has(&products::SCHEMES) || has_tls_scheme || has(&["sentinel"]);
-        if has(&["socket", "unix"]) || !self.is_url && !has(&["tcp", "tls"]) {
-            return None;
-        }
-        self.has_sentinels = has(&["sentinel"]);
-        self.tls = Some(has_tls_scheme || has(&["tls", "ssl"]));
+        self.read_scheme(scheme)?;
+
         let (login, rest) = rest.rsplit_once('@').unwrap_or(("", rest));
-        let (user, password) = login.split_once(':').unwrap_or(("", login));
-        if login.contains(['/', '?', '#']) && !is_placeholder(login) {
-            self.flaw = Some("its password has a `/`, `?` or `#` that is not percent-encoded");
-        }
-        let decoded = |text: &str| {
-            (!text.is_empty()).then(|| String::from_utf8_lossy(&percent_decoded(text)).into_owned())
-        };
-        (self.user, self.password) = (decoded(user), decoded(password));
+        self.read_login(login);
+
         let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
-        let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
-        match authority.split(',').map(host).collect::<Option<Vec<_>>>() {
+        let (hosts, path) = rest.split_once('/').unwrap_or((rest, ""));
+        match hosts.split(',').map(parse_host).collect::<Option<Vec<_>>>() {
             Some(hosts) => self.hosts.extend(hosts),
             None => self.flaw = Some("it has no valid host and port"),
         }
+
         for part in path.split('/').chain([fragment]).filter(|part| !part.is_empty()) {
             match part.parse() {
                 Ok(database) => self.database = self.database.or(Some(database)),
@@ -117,40 +115,98 @@ impl Address {
                 Err(_) => {}
             }
         }
+
         for (name, value) in query.split('&').filter_map(|option| option.split_once('=')) {
-            self.read_option(name, &decoded(value).unwrap_or_default());
+            self.read_option(name, &decode(value));
         }
         Some(())
     }
 
+    /// Reads a scheme such as `rediss` or `redis+sentinel`. `None` for a Unix socket, or for a
+    /// protocol other than Redis, TCP and TLS.
+    fn read_scheme(&mut self, scheme: &str) -> Option<()> {
+        let scheme = scheme.to_lowercase();
+        let words: Vec<&str> = scheme.split(['+', '-']).collect();
+        let has_any = |wanted: &[&str]| words.iter().any(|word| wanted.contains(word));
+
+        // `rediss` is `redis` with TLS.
+        let is_redis_with_tls = words
+            .iter()
+            .filter_map(|word| word.strip_suffix('s'))
+            .any(|word| products::SCHEMES.contains(&word));
+        let is_sentinel = has_any(&["sentinel"]);
+        let is_redis = has_any(&products::SCHEMES) || is_redis_with_tls || is_sentinel;
+
+        let may_lead_to_redis = is_redis || has_any(&["tcp", "tls"]);
+        if !may_lead_to_redis || has_any(&["socket", "unix"]) {
+            return None;
+        }
+
+        self.is_url = is_redis;
+        self.has_sentinels = is_sentinel;
+        self.tls = Some(is_redis_with_tls || has_any(&["tls", "ssl"]));
+        Some(())
+    }
+
+    /// Reads the `USER:PASSWORD` or `PASSWORD` of a URL.
+    fn read_login(&mut self, login: &str) {
+        if login.contains(['/', '?', '#']) && !is_placeholder(login) {
+            self.flaw = Some("its password has a `/`, `?` or `#` that is not percent-encoded");
+        }
+
+        let (user, password) = login.split_once(':').unwrap_or(("", login));
+        self.user = non_empty(user).map(decode);
+        self.password = non_empty(password).map(decode);
+    }
+
+    /// Reads an option of a connection string, or a parameter of a URL's query.
     fn read_option(&mut self, name: &str, value: &str) {
-        let text = Some(value.to_owned()).filter(|value| !value.is_empty());
+        let text = non_empty(value).map(str::to_owned);
         match name.trim().to_lowercase().replace('_', "").as_str() {
             "password" => self.password = text,
             "user" | "username" => self.user = text,
             "db" | "database" | "defaultdatabase" => self.database = value.parse().ok(),
             "ssl" | "tls" => self.tls = Some(value.eq_ignore_ascii_case("true")),
             "servicename" | "mastername" | "sentinelmasterid" => {
-                (self.master, self.has_sentinels) = (text, true);
+                self.master = text;
+                self.has_sentinels = true;
             }
             _ => {}
         }
     }
 }
 
-/// `redis` or `redis:6379`.
-fn host(text: &str) -> Option<(String, Option<u16>)> {
-    let text = text.trim().trim_matches(['"', '\'']);
+/// Parses `redis` or `redis:6379`. A placeholder or an IPv6 address in brackets is returned whole.
+fn parse_host(text: &str) -> Option<(String, Option<u16>)> {
+    let text = unquote(text);
     if is_placeholder(text) || text.starts_with('[') {
         return Some((text.to_owned(), None));
     }
+
     let (name, port) = match text.split_once(':') {
         Some((name, port)) => (name, Some(port.parse().ok()?)),
         None => (text, None),
     };
-    let is_name = !name.is_empty()
+    let is_valid_name = !name.is_empty()
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
-    is_name.then(|| (name.to_lowercase(), port))
+    if is_valid_name { Some((name.to_lowercase(), port)) } else { None }
+}
+
+/// Like [`parse_host`], but rejects a placeholder.
+fn parse_literal_host(text: &str) -> Option<(String, Option<u16>)> {
+    if is_placeholder(text) { None } else { parse_host(text) }
+}
+
+fn unquote(text: &str) -> &str {
+    text.trim().trim_matches(['"', '\''])
+}
+
+fn non_empty(text: &str) -> Option<&str> {
+    if text.is_empty() { None } else { Some(text) }
+}
+
+fn decode(percent_encoded: &str) -> String {
+    String::from_utf8_lossy(&percent_decoded(percent_encoded)).into_owned()
 }
 
 #[cfg(test)]

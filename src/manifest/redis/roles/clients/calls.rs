@@ -24,42 +24,57 @@ const NETWORK_TOOLS: [&str; 11] = [
     "wait4x",
 ];
 
-/// A host that a command names.
+/// A host that a command of a container names.
 pub(crate) struct Call {
+    /// The workload that has the container.
     pub(crate) workload: ObjectKey,
     host: String,
-    /// `None` if the command does not show it.
+    /// `None` if the command does not show the port.
     pub(crate) port: Option<u16>,
+    /// The location of the command.
     pub(crate) place: Place,
-    /// The container runs the command, and its program is known to connect.
+    /// Whether the container certainly runs the command, and its program is known to connect.
     pub(crate) is_certain: bool,
 }
 
 impl Call {
-    /// Those of its start, hooks and probes, and of the mounted scripts that these may run.
+    /// Returns the calls of a container's start, hooks and probes, and of the mounted scripts that
+    /// these may run.
     pub(crate) fn all_of(set: &Index<'_>, container: &Container<'_>) -> Vec<Self> {
-        let possible =
+        let possible_commands =
             Script::up_to(set, container).pop().map(|script| script.possible).unwrap_or_default();
-        let mut all = Vec::new();
-        for (commands, is_run) in [(Script::all_commands(set, container), true), (possible, false)]
-        {
-            for command in commands.iter().filter(|command| !command.is_followed) {
-                let is_certain = is_run && (is_redis_tool(command) || is_network_tool(command));
-                for (host, port) in hosts(command) {
-                    all.push(Self {
-                        workload: container.workload.object.key(),
-                        host,
-                        port,
-                        place: command.place.clone(),
-                        is_certain,
-                    });
-                }
-            }
+
+        let mut calls = Vec::new();
+        for command in Script::all_commands(set, container) {
+            let is_certain = is_redis_tool(&command) || is_network_tool(&command);
+            calls.extend(Self::from_command(container, &command, is_certain));
         }
-        all
+        for command in possible_commands {
+            calls.extend(Self::from_command(container, &command, false));
+        }
+        calls
     }
 
-    /// Whether its host is this Service, at any port.
+    fn from_command(container: &Container<'_>, command: &Command, is_certain: bool) -> Vec<Self> {
+        // The commands of a script that is followed are listed by themselves.
+        if command.is_followed {
+            return Vec::new();
+        }
+
+        let mut calls = Vec::new();
+        for (host, port) in hosts(command) {
+            calls.push(Self {
+                workload: container.workload.object.key(),
+                host,
+                port,
+                place: command.place.clone(),
+                is_certain,
+            });
+        }
+        calls
+    }
+
+    /// Whether the host is this Service, at any port.
     pub(crate) fn names(&self, service: &ServicePort) -> bool {
         leads_to(&self.host, &service.key, service.headless, &self.workload.namespace)
     }
@@ -73,47 +88,58 @@ fn is_network_tool(command: &Command) -> bool {
     NETWORK_TOOLS.contains(&command.program().trim_end_matches(".sh"))
 }
 
+/// Returns the hosts that a command names, each with its port if the command shows one.
 fn hosts(command: &Command) -> Vec<(String, Option<u16>)> {
     let arguments = command.arguments();
-    let option = |names: &[&str]| {
-        arguments
-            .windows(2)
-            .rfind(|pair| names.contains(&pair[0].as_str()))
-            .map(|pair| pair[1].as_str())
-    };
-    let mut port = option(&["-p", "--port"]);
-    let mut found: Vec<Address> = option(&["-h", "--host"])
-        .into_iter()
-        .flat_map(|host| Address::within(host, true))
-        .collect();
-
-    if is_redis_tool(command) && !command.has_argument("--cluster") {
-        // Its other arguments are keys and values, and `jobs:1` is no address.
-        found.extend(option(&["-u"]).into_iter().flat_map(|url| Address::within(url, false)));
-        port = port.or(Some("6379"));
-    } else if is_network_tool(command) {
-        let subcommands = usize::from(matches!(command.program(), "wait4x" | "getent"));
-        let operands = arguments.iter().skip(subcommands).take_while(|word| *word != "--");
-        found.extend(operands.flat_map(|word| Address::within(word, true)));
-        let host_and_port = arguments
-            .windows(2)
-            .find(|pair| !pair[0].starts_with('-') && pair[1].parse::<u16>().is_ok());
-        port = port.or(host_and_port.map(|pair| pair[1].as_str()));
-    } else {
-        found.extend(
-            command
-                .words
-                .iter()
-                .flat_map(|word| Address::within(word, word.to_lowercase().contains("host="))),
-        );
+    let mut port = option_value(arguments, &["-p", "--port"]);
+    let mut addresses: Vec<Address> = Vec::new();
+    if let Some(host) = option_value(arguments, &["-h", "--host"]) {
+        addresses.extend(Address::within(host, true));
     }
 
-    let port = port.and_then(|text| text.parse().ok());
-    found
+    if is_redis_tool(command) && !command.has_argument("--cluster") {
+        // Its other arguments are keys and values, and `jobs:1` is not an address.
+        if let Some(url) = option_value(arguments, &["-u"]) {
+            addresses.extend(Address::within(url, false));
+        }
+        port = port.or(Some("6379"));
+    } else if is_network_tool(command) {
+        let subcommand_words = usize::from(matches!(command.program(), "wait4x" | "getent"));
+        for operand in arguments.iter().skip(subcommand_words).take_while(|word| *word != "--") {
+            addresses.extend(Address::within(operand, true));
+        }
+        port = port.or_else(|| port_operand(arguments));
+    } else {
+        for word in &command.words {
+            let assigns_host = word.to_lowercase().contains("host=");
+            addresses.extend(Address::within(word, assigns_host));
+        }
+    }
+
+    let default_port = port.and_then(|text| text.parse().ok());
+    addresses
         .into_iter()
         .flat_map(|address| address.hosts)
-        .map(|(host, own)| (host, own.or(port)))
+        .map(|(host, port)| (host, port.or(default_port)))
         .collect()
+}
+
+/// Returns the argument that follows the last option with one of these names.
+fn option_value<'a>(arguments: &'a [String], names: &[&str]) -> Option<&'a str> {
+    let (_, value) = with_next(arguments).rfind(|(name, _)| names.contains(&name.as_str()))?;
+    Some(value.as_str())
+}
+
+/// Returns the port of a command such as `nc HOST PORT`.
+fn port_operand(arguments: &[String]) -> Option<&str> {
+    let (_, port) = with_next(arguments)
+        .find(|(host, port)| !host.starts_with('-') && port.parse::<u16>().is_ok())?;
+    Some(port.as_str())
+}
+
+/// Pairs each argument with the one that follows it.
+fn with_next(arguments: &[String]) -> impl DoubleEndedIterator<Item = (&String, &String)> {
+    arguments.windows(2).map(|pair| (&pair[0], &pair[1]))
 }
 
 #[cfg(test)]

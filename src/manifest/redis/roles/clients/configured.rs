@@ -1,5 +1,7 @@
-//! Finds the addresses among the settings of a container, each with the port, login and TLS that
-//! stand beside it.
+//! Finds the Redis addresses among the settings of a container.
+//!
+//! An address is often spread over several settings, such as `REDIS_HOST`, `REDIS_PORT` and
+//! `REDIS_PASSWORD`. They are matched by the stem of their names, which here is `redis`.
 
 use super::{
     address::Address,
@@ -10,11 +12,14 @@ use crate::{
         products,
         redact::names::{Kind, usual_words},
     },
-    manifest::Source,
+    manifest::{
+        Source,
+        redis::roles::{REDIS_PORT, SENTINEL_PORT},
+    },
 };
 
-/// The last words of a name whose value is an address.
-const HOSTS: [&str; 18] = [
+/// Words that end the name of a setting whose value is an address.
+const ADDRESS_WORDS: [&str; 18] = [
     "host",
     "hosts",
     "hostname",
@@ -34,15 +39,19 @@ const HOSTS: [&str; 18] = [
     "uri",
     "dsn",
 ];
+
 /// Words of names that hold a whole connection string.
-const STRINGS: [&str; 5] = ["connection", "string", "strings", "connectionstring", "configuration"];
-/// Words that choose one address of a Redis. Its password is named without them.
-const ROLES: [&str; 10] = [
+const CONNECTION_STRING_WORDS: [&str; 5] =
+    ["connection", "string", "strings", "connectionstring", "configuration"];
+
+/// Words that choose one of the addresses of a Redis. The name of its password lacks them.
+const ROLE_WORDS: [&str; 10] = [
     "sentinel", "master", "primary", "cluster", "write", "read", "replica", "slave", "reader",
     "service",
 ];
+
 /// Names with one of these words are about another program, or about the container itself.
-const OTHERS: [&str; 10] = [
+const UNRELATED_WORDS: [&str; 10] = [
     "exporter",
     "metrics",
     "commander",
@@ -54,9 +63,10 @@ const OTHERS: [&str; 10] = [
     "announce",
     "image",
 ];
+
 /// Parts of the names of variables that may hold a bare host name: `REDIS_SERVICE` may,
 /// `CACHE_DRIVER` does not.
-const MAYBE_HOSTS: [&str; 12] = [
+const BARE_HOST_HINTS: [&str; 12] = [
     "host",
     "addr",
     "url",
@@ -70,12 +80,18 @@ const MAYBE_HOSTS: [&str; 12] = [
     "service",
     "master",
 ];
-const SWITCHES: [&str; 5] = ["enabled", "enable", "use", "disabled", "disable"];
 
-/// How each fact of a client's configuration is known.
+/// Words of names that turn the use of Redis on or off.
+const SWITCH_WORDS: [&str; 5] = ["enabled", "enable", "use", "disabled", "disable"];
+
+/// The endings of names that turn TLS on or off.
+const TLS_ENDINGS: [&str; 7] =
+    ["ssl", "tls", "usessl", "usetls", "sslenabled", "tlsenabled", "enabletls"];
+
+/// The source of each fact about a client's configuration.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Sources {
-    /// That the application connects to this host at all.
+    /// The source of the fact that the application connects to this host at all.
     pub(in crate::manifest) host: Source,
     pub(in crate::manifest) port: Source,
     pub(in crate::manifest) tls: Source,
@@ -84,215 +100,352 @@ pub(crate) struct Sources {
     pub(in crate::manifest) database: Source,
 }
 
-/// What a container is told about one Redis.
+/// The address of one Redis in a container's settings, with the settings that belong to it.
 pub(in crate::manifest) struct Configured<'s> {
+    /// The setting that holds the host.
     pub(in crate::manifest) setting: &'s Setting,
-    /// The words of its name before `host` or `url`.
+    /// The words of that setting's name before `host` or `url`.
     pub(in crate::manifest) stem: &'s [String],
     pub(in crate::manifest) address: Address,
-    /// It is a Redis wherever it leads. Otherwise it counts only if it leads to one.
+    /// Whether the address is meant for a Redis, wherever it leads. Otherwise it counts only if it
+    /// leads to one.
     pub(in crate::manifest) is_redis: bool,
-    /// The settings that the address is completed by.
+    /// The separate setting with the user, if the address has none.
     pub(in crate::manifest) user: Option<&'s Setting>,
+    /// The separate setting with the password, if the address has none.
     pub(in crate::manifest) password: Option<&'s Setting>,
     pub(in crate::manifest) sentinel_password: Option<&'s Setting>,
     pub(in crate::manifest) sources: Sources,
-    /// The setting that keeps the application from using it, such as `redis.enabled: false`.
+    /// The setting that keeps the application from using Redis, such as `redis.enabled: false`.
     pub(in crate::manifest) switched_off_by: Option<&'s Setting>,
 }
 
-fn is_among(word: &str, words: &[&str]) -> bool {
-    words.contains(&word)
-}
-
-fn is_on(setting: &Setting) -> Option<bool> {
-    setting
-        .known()
-        .map(|value| !["false", "0", "no", "off", ""].contains(&value.to_lowercase().as_str()))
-}
-
-/// Whether a switch such as `REDIS_ENABLED` or `REDIS_DISABLED` turns Redis off.
-fn switches_off(switch: &Setting) -> bool {
-    is_on(switch) == Some(switch.has_word(&["disabled", "disable"]))
-}
-
-/// Whether a value is a number or a switch.
-fn is_no_host(value: &str) -> bool {
-    value.parse::<f64>().is_ok()
-        || [
-            "true", "false", "yes", "no", "on", "off", "auto", "none", "null", "disabled",
-            "0.0.0.0",
-        ]
-        .contains(&value)
-}
-
-/// How it is known that the application connects to this address.
-fn host_source(setting: &Setting, address: &Address) -> Source {
-    let is_address = address.is_url
-        || address.hosts.iter().any(|(host, port)| {
-            port.is_some() || host.contains('.') || products::mentions_any_server(host)
-        })
-        || setting.words.last().is_none_or(|last| {
-            !is_among(last, &["server", "servers", "node", "nodes", "configuration"])
-        });
-    setting
-        .source
-        .clone()
-        .max(Source::written_if(is_address, format!("{} is a host name", setting.name)))
-}
-
-/// Whether its name says that it holds the address of a Redis.
+/// Whether the name of the setting says that it holds the address of a Redis.
 pub(in crate::manifest) fn names_a_redis(setting: &Setting) -> bool {
-    let is_address = setting.words.last().is_some_and(|last| is_among(last, &HOSTS))
-        || setting.has_word(&STRINGS[1..]);
-    is_address && setting.has_product_name() && !setting.has_word(&OTHERS)
+    // The first of these words, `connection`, is not enough by itself.
+    let names_connection_string = setting.has_word(&CONNECTION_STRING_WORDS[1..]);
+    let names_address = ends_with_any(setting, &ADDRESS_WORDS) || names_connection_string;
+    names_address && setting.has_product_name() && !setting.has_word(&UNRELATED_WORDS)
 }
 
+/// Returns every address among the settings that is, or may be, that of a Redis.
 pub(in crate::manifest) fn all(settings: &[Setting]) -> Vec<Configured<'_>> {
     settings
         .iter()
-        .filter(|setting| !setting.has_word(&OTHERS))
-        .filter_map(|setting| Configured::of(setting, settings))
+        .filter(|setting| !setting.has_word(&UNRELATED_WORDS))
+        .filter_map(|setting| Configured::from_setting(setting, settings))
         .collect()
 }
 
-/// The addresses in one setting that have a wanted host: the one that it configures, or else those
-/// that its text mentions.
+/// Returns the addresses in one setting that have a wanted host: the address that the setting
+/// configures, or else those that its text mentions.
 pub(super) fn mentioned(
     setting: &Setting,
     settings: &[Setting],
     is_wanted: impl Fn(&str) -> bool,
 ) -> Vec<Address> {
     let has_wanted_host = |address: &Address| address.hosts.iter().any(|(host, _)| is_wanted(host));
-    // A bare name in a file that may not be read shows too little.
-    let is_given = setting.source == Source::Written && !setting.has_word(&OTHERS);
-    if let Some(configured) =
-        Configured::of(setting, settings).filter(|one| is_given && has_wanted_host(&one.address))
+
+    // A bare name in a file that the application may not read is too little evidence.
+    let is_reliable = setting.source == Source::Written && !setting.has_word(&UNRELATED_WORDS);
+    if is_reliable
+        && let Some(configured) = Configured::from_setting(setting, settings)
+        && has_wanted_host(&configured.address)
     {
         return vec![configured.address];
     }
+
     let name = setting.name.to_lowercase();
     let is_variable = !setting.is_in_file && !name.starts_with('-');
-    let may_be_bare = is_variable && MAYBE_HOSTS.iter().any(|part| name.contains(part));
-    let within = Address::within(setting.value.as_deref().unwrap_or_default(), may_be_bare)
-        .filter(has_wanted_host);
-    within.map(|address| Configured::completed(setting, address, false, settings).address).collect()
+    let may_be_bare = is_variable && BARE_HOST_HINTS.iter().any(|hint| name.contains(hint));
+    Address::within(setting.value.as_deref().unwrap_or_default(), may_be_bare)
+        .filter(has_wanted_host)
+        .map(|address| Configured::with_siblings(setting, address, false, settings).address)
+        .collect()
 }
 
 impl<'s> Configured<'s> {
-    fn of(setting: &'s Setting, settings: &'s [Setting]) -> Option<Self> {
+    /// Reads the address in a setting. `None` if the setting does not hold a possible Redis
+    /// address.
+    fn from_setting(setting: &'s Setting, settings: &'s [Setting]) -> Option<Self> {
         let address = Address::parse(setting.value.as_deref()?)?;
-        let has_port = |ports: &[u16]| {
-            address.hosts.iter().any(|(_, port)| port.is_some_and(|port| ports.contains(&port)))
-        };
-        let is_redis = address.is_url || names_a_redis(setting) || has_port(&[6379, 26379]);
-        let is_address = setting
-            .words
-            .last()
-            .is_some_and(|last| is_among(last, &HOSTS) || products::is_any_server(last));
-        if !is_redis && !is_address || address.hosts.iter().any(|(host, _)| is_no_host(host)) {
+        if address.hosts.iter().any(|(host, _)| cannot_be_host(host)) {
             return None;
         }
-        Some(Self::completed(setting, address, is_redis, settings))
+
+        let has_redis_port =
+            address.hosts.iter().any(|(_, port)| matches!(*port, Some(REDIS_PORT | SENTINEL_PORT)));
+        let is_redis = address.is_url || names_a_redis(setting) || has_redis_port;
+        let is_named_like_address = ends_with_any(setting, &ADDRESS_WORDS)
+            || setting.words.last().is_some_and(|last| products::is_any_server(last));
+        if !is_redis && !is_named_like_address {
+            return None;
+        }
+
+        Some(Self::with_siblings(setting, address, is_redis, settings))
     }
 
-    /// Adds what the settings beside this one say about the address.
-    fn completed(
+    /// Completes the address in `setting` from the other settings with the same stem.
+    fn with_siblings(
         setting: &'s Setting,
         mut address: Address,
         is_redis: bool,
         settings: &'s [Setting],
     ) -> Self {
-        let suffix = setting
-            .words
-            .iter()
-            .rev()
-            .take_while(|word| is_among(word, &HOSTS) || is_among(word, &STRINGS))
-            .count();
-        let stem = &setting.words[..setting.words.len() - suffix];
-        let general: Vec<String> =
-            stem.iter().filter(|word| !is_among(word, &ROLES)).cloned().collect();
-        let sentinel = [&general[..], &["sentinel".to_owned()]].concat();
-        let beside = |stems: &[&[String]], ends: &[&str]| {
-            let is_named = |other: &&Setting, stem| {
-                other
-                    .words
-                    .strip_prefix(stem)
-                    .is_some_and(|end| ends.contains(&end.concat().as_str()))
-            };
-            // A flag such as `--port` or `-u` belongs to no Redis.
-            let mut stems = stems.iter().filter(|stem| !stem.is_empty());
-            // The items of a list have the same names.
-            stems.find_map(|stem| {
-                settings
-                    .iter()
-                    .filter(|other| is_named(other, *stem))
-                    .min_by_key(|other| other.place != setting.place)
-            })
-        };
-        let text = |setting: Option<&Setting>| {
-            setting.and_then(Setting::known).filter(|text| !text.is_empty()).map(str::to_owned)
-        };
         address.has_sentinels |= setting.has_word(&["sentinel", "sentinels"]);
-        let own: &[&[String]] = if address.has_sentinels { &[&general] } else { &[stem, &general] };
-        let (host, is_url) = (host_source(setting, &address), address.is_url);
-        let of_port: &[&[String]] = if address.has_sentinels { &[&sentinel] } else { own };
-        let port = beside(of_port, &["port", "portnumber"]).filter(|_| !is_url);
-        let database = beside(own, &["db", "database", "dbindex", "dbnumber"])
-            .filter(|_| address.database.is_none());
-        let tls = beside(
-            own,
-            &["ssl", "tls", "usessl", "usetls", "sslenabled", "tlsenabled", "enabletls"],
-        )
-        .filter(|_| address.tls != Some(true));
-        let user = beside(own, &["user", "username"]).filter(|_| address.user.is_none());
-        let password = beside(own, &usual_words(&[Kind::Password, Kind::Auth])).filter(|setting| {
-            address.password.is_none() && !matches!(setting.known(), Some("true" | "false"))
-        });
-        let sentinel_password = beside(&[&sentinel], &usual_words(&[Kind::Password]));
-        let master = text(beside(
-            &[&sentinel, &general],
-            &["master", "mastername", "masterset", "service", "servicename"],
-        ));
-        address.hosts.iter_mut().for_each(|(_, written)| {
-            *written = written.or_else(|| text(port)?.trim().parse().ok());
-        });
-        address.database = address.database.or_else(|| text(database)?.parse().ok());
-        address.master = address.master.or(master).filter(|name| !is_placeholder(name));
-        address.tls = tls.map_or(address.tls, is_on);
-        let given =
-            |part: Option<&Setting>| part.map(|part| part.source.clone()).unwrap_or_default();
-        // A URL is complete without them.
-        let added = |part: Option<&Setting>| match part {
-            Some(part) if is_url => {
-                Source::inferred(format!("the application adds {} to the URL", part.name))
-            }
-            _ => given(part),
-        };
-        let sources = Sources {
-            host,
-            port: given(port),
-            tls: added(tls),
-            user: added(user),
-            password: given(password),
-            database: added(database),
-        };
-        // The first one counts, because variables override files.
-        let for_all = settings.iter().find(|other| {
-            other.words.len() == 2 && other.has_word(&SWITCHES) && other.has_product_name()
-        });
-        let switched_off_by =
-            for_all.into_iter().chain(beside(own, &SWITCHES)).find(|switch| switches_off(switch));
+        let siblings = SiblingSettings::new(setting, settings, address.has_sentinels);
+        let parts = siblings.parts_missing_from(&address);
+
+        // The source of the host depends on the address as it is written, so this comes first.
+        let sources = parts.sources(setting, &address);
+        parts.complete(&mut address);
+
         Self {
             setting,
-            stem,
+            stem: siblings.stem,
             address,
             is_redis,
-            user,
-            password,
-            sentinel_password,
+            user: parts.user,
+            password: parts.password,
+            sentinel_password: siblings.sentinel_password(),
             sources,
-            switched_off_by,
+            switched_off_by: siblings.disabling_switch(),
         }
     }
+}
+
+/// Looks up the settings that belong to an address by their names.
+///
+/// The examples of stems are those of a setting `REDIS_MASTER_HOST`.
+struct SiblingSettings<'s> {
+    address_setting: &'s Setting,
+    settings: &'s [Setting],
+    /// `redis master`
+    stem: &'s [String],
+    /// `redis`
+    stem_without_role: Vec<String>,
+    /// `redis sentinel`
+    sentinel_stem: Vec<String>,
+    /// Whether the hosts of the address are Sentinels.
+    has_sentinels: bool,
+}
+
+impl<'s> SiblingSettings<'s> {
+    fn new(address_setting: &'s Setting, settings: &'s [Setting], has_sentinels: bool) -> Self {
+        let mut stem = address_setting.words.as_slice();
+        while let [rest @ .., last] = stem
+            && (is_among(last, &ADDRESS_WORDS) || is_among(last, &CONNECTION_STRING_WORDS))
+        {
+            stem = rest;
+        }
+
+        let stem_without_role: Vec<String> =
+            stem.iter().filter(|word| !is_among(word, &ROLE_WORDS)).cloned().collect();
+        let mut sentinel_stem = stem_without_role.clone();
+        sentinel_stem.push("sentinel".to_owned());
+
+        Self { address_setting, settings, stem, stem_without_role, sentinel_stem, has_sentinels }
+    }
+
+    /// Finds the setting whose name is the stem followed by one of the endings.
+    fn find(&self, stem: &[String], endings: &[&str]) -> Option<&'s Setting> {
+        // A flag such as `--port` or `-u` belongs to no Redis.
+        if stem.is_empty() {
+            return None;
+        }
+
+        // The items of a list have the same names, so a setting at the same location is preferred.
+        self.settings
+            .iter()
+            .filter(|setting| has_name(setting, stem, endings))
+            .min_by_key(|setting| setting.place != self.address_setting.place)
+    }
+
+    /// Finds a setting that is about Redis itself. The stem of an address of Sentinels is not used,
+    /// because the settings with that stem are about the Sentinels.
+    fn find_for_redis(&self, endings: &[&str]) -> Option<&'s Setting> {
+        if !self.has_sentinels
+            && let Some(setting) = self.find(self.stem, endings)
+        {
+            return Some(setting);
+        }
+        self.find(&self.stem_without_role, endings)
+    }
+
+    /// Finds the settings for the parts that the address does not have itself.
+    fn parts_missing_from(&self, address: &Address) -> AddressParts<'s> {
+        let mut parts = AddressParts { master: self.master_name(), ..AddressParts::default() };
+        if !address.is_url {
+            parts.port = self.port();
+        }
+        if address.database.is_none() {
+            parts.database = self.find_for_redis(&["db", "database", "dbindex", "dbnumber"]);
+        }
+        if address.tls != Some(true) {
+            parts.tls = self.find_for_redis(&TLS_ENDINGS);
+        }
+        if address.user.is_none() {
+            parts.user = self.find_for_redis(&["user", "username"]);
+        }
+        if address.password.is_none() {
+            parts.password = self.password();
+        }
+        parts
+    }
+
+    fn port(&self) -> Option<&'s Setting> {
+        let endings = ["port", "portnumber"];
+        if self.has_sentinels {
+            self.find(&self.sentinel_stem, &endings)
+        } else {
+            self.find_for_redis(&endings)
+        }
+    }
+
+    fn password(&self) -> Option<&'s Setting> {
+        let setting = self.find_for_redis(&usual_words(&[Kind::Password, Kind::Auth]))?;
+        let is_switch = matches!(setting.known(), Some("true" | "false"));
+        if is_switch { None } else { Some(setting) }
+    }
+
+    fn sentinel_password(&self) -> Option<&'s Setting> {
+        self.find(&self.sentinel_stem, &usual_words(&[Kind::Password]))
+    }
+
+    fn master_name(&self) -> Option<&'s Setting> {
+        let endings = ["master", "mastername", "masterset", "service", "servicename"];
+        self.find(&self.sentinel_stem, &endings)
+            .or_else(|| self.find(&self.stem_without_role, &endings))
+    }
+
+    /// Finds the switch that turns off Redis as a whole, or else this address.
+    fn disabling_switch(&self) -> Option<&'s Setting> {
+        // The first one counts, because variables override files.
+        if let Some(switch) = self.settings.iter().find(|setting| is_global_switch(setting))
+            && switches_off(switch)
+        {
+            return Some(switch);
+        }
+        self.find_for_redis(&SWITCH_WORDS).filter(|switch| switches_off(switch))
+    }
+}
+
+/// The separate settings that complete an address.
+#[derive(Default)]
+struct AddressParts<'s> {
+    port: Option<&'s Setting>,
+    database: Option<&'s Setting>,
+    tls: Option<&'s Setting>,
+    user: Option<&'s Setting>,
+    password: Option<&'s Setting>,
+    master: Option<&'s Setting>,
+}
+
+impl AddressParts<'_> {
+    /// Fills in the port, the database, the master's name and TLS.
+    fn complete(&self, address: &mut Address) {
+        let default_port = known_value(self.port).and_then(|port| port.trim().parse().ok());
+        for (_, port) in &mut address.hosts {
+            *port = port.or(default_port);
+        }
+
+        if address.database.is_none() {
+            address.database = known_value(self.database).and_then(|number| number.parse().ok());
+        }
+
+        if address.master.is_none() {
+            address.master = known_value(self.master).map(str::to_owned);
+        }
+        if address.master.as_deref().is_some_and(is_placeholder) {
+            address.master = None;
+        }
+
+        if let Some(tls) = self.tls {
+            address.tls = is_on(tls);
+        }
+    }
+
+    fn sources(&self, address_setting: &Setting, address: &Address) -> Sources {
+        Sources {
+            host: host_source(address_setting, address),
+            port: source_of(self.port),
+            tls: source_of_addition(self.tls, address),
+            user: source_of_addition(self.user, address),
+            password: source_of(self.password),
+            database: source_of_addition(self.database, address),
+        }
+    }
+}
+
+/// Returns the source of the fact that the application connects to this address.
+fn host_source(setting: &Setting, address: &Address) -> Source {
+    let has_obvious_host = address.hosts.iter().any(|(host, port)| {
+        port.is_some() || host.contains('.') || products::mentions_any_server(host)
+    });
+    let has_ambiguous_name =
+        ends_with_any(setting, &["server", "servers", "node", "nodes", "configuration"]);
+    let is_certainly_host = address.is_url || has_obvious_host || !has_ambiguous_name;
+
+    // Of two sources, the greater one is the weaker one.
+    let assumption = format!("{} is a host name", setting.name);
+    setting.source.clone().max(Source::written_if(is_certainly_host, assumption))
+}
+
+fn source_of(part: Option<&Setting>) -> Source {
+    part.map(|setting| setting.source.clone()).unwrap_or_default()
+}
+
+/// Returns the source of a part without which a URL is complete. That the application adds such a
+/// part to a URL is only inferred.
+fn source_of_addition(part: Option<&Setting>, address: &Address) -> Source {
+    match part {
+        Some(setting) if address.is_url => {
+            Source::inferred(format!("the application adds {} to the URL", setting.name))
+        }
+        _ => source_of(part),
+    }
+}
+
+/// Returns the value of a setting, unless it is unknown or empty.
+fn known_value(setting: Option<&Setting>) -> Option<&str> {
+    setting?.known().filter(|value| !value.is_empty())
+}
+
+fn is_among(word: &str, words: &[&str]) -> bool {
+    words.contains(&word)
+}
+
+/// Whether the last word of the setting's name is one of these.
+fn ends_with_any(setting: &Setting, words: &[&str]) -> bool {
+    setting.words.last().is_some_and(|last| is_among(last, words))
+}
+
+/// Whether the setting's name is the stem followed by one of the endings. An ending may span
+/// several words: `dbindex` matches `DB_INDEX`.
+fn has_name(setting: &Setting, stem: &[String], endings: &[&str]) -> bool {
+    setting.words.strip_prefix(stem).is_some_and(|ending| is_among(&ending.concat(), endings))
+}
+
+/// Reads a setting as a boolean. `None` if its value is unknown.
+fn is_on(setting: &Setting) -> Option<bool> {
+    let value = setting.known()?.to_lowercase();
+    Some(!is_among(&value, &["false", "0", "no", "off", ""]))
+}
+
+/// Whether the setting is a switch for Redis as a whole, such as `REDIS_ENABLED`.
+fn is_global_switch(setting: &Setting) -> bool {
+    setting.words.len() == 2 && setting.has_word(&SWITCH_WORDS) && setting.has_product_name()
+}
+
+/// Whether a switch such as `REDIS_ENABLED` or `REDIS_DISABLED` turns Redis off.
+fn switches_off(switch: &Setting) -> bool {
+    let value_that_disables = switch.has_word(&["disabled", "disable"]);
+    is_on(switch) == Some(value_that_disables)
+}
+
+/// Whether a value is a number or a keyword, and so is not a host to connect to.
+fn cannot_be_host(value: &str) -> bool {
+    const KEYWORDS: [&str; 11] =
+        ["true", "false", "yes", "no", "on", "off", "auto", "none", "null", "disabled", "0.0.0.0"];
+    value.parse::<f64>().is_ok() || KEYWORDS.contains(&value)
 }

@@ -1,5 +1,5 @@
-//! Finds the addresses that a container is given in its variables, arguments and files. A client
-//! has one of a Service of Redis.
+//! Finds the addresses that a container is given in its variables, arguments and files. A container
+//! is a client if one of them leads to a Service of Redis or Sentinel.
 
 mod address;
 pub(super) mod calls;
@@ -9,6 +9,7 @@ pub(in crate::manifest) mod settings;
 use super::{ServicePort, environment::Variable, mounted::File};
 use crate::manifest::{Container, Index, Object, ObjectKey, Place, json::list, object::index};
 use serde_json::Value;
+use settings::Setting;
 use std::{
     collections::{HashMap, HashSet},
     net::IpAddr,
@@ -19,105 +20,135 @@ use std::{
 pub struct Address {
     /// The Service.
     pub service: ObjectKey,
-    /// As it is written, without scheme, port and password.
+    /// The host as it is written, without scheme, port and password.
     pub host: String,
-    /// The port, where it is written with the host or beside it (`REDIS_PORT`).
+    /// The port, if it is written with the host or in a setting of its own (`REDIS_PORT`).
     pub port: Option<u16>,
-    /// The database's number, where it is written in the URL or beside it (`REDIS_DB`).
+    /// The database number, if it is written in the URL or in a setting of its own (`REDIS_DB`).
     pub database: Option<u32>,
-    /// The variable, flag or key that holds it; empty where it has no name, as in a script.
+    /// The variable, flag or key that holds the address. Empty if there is none, as in a script.
     pub variable: String,
-    /// Where it is written.
+    /// Where the address is written.
     pub place: Place,
 }
 
-/// The Services of Redis and Sentinel.
+impl Address {
+    /// Whether this address adds nothing to an earlier one. A script or a line of a file may repeat
+    /// the address of a named setting.
+    fn repeats(&self, earlier: &Self) -> bool {
+        let has_same_name = self.variable.is_empty() || self.variable == earlier.variable;
+        let has_same_port = self.port.is_none() || self.port == earlier.port;
+        self.host == earlier.host && has_same_name && has_same_port
+    }
+}
+
+/// The Services of Redis and Sentinel, indexed for looking up hosts.
 #[derive(Default)]
 pub(super) struct Services {
-    /// By namespace and name, each with its rank.
-    ranked: HashMap<String, HashMap<String, (usize, ServicePort)>>,
+    /// By namespace, and then by name.
+    ranked: HashMap<String, HashMap<String, RankedService>>,
     names: HashSet<String>,
+}
+
+struct RankedService {
+    /// Its position among all Services. If a host may name several, the lowest rank wins.
+    rank: usize,
+    service: ServicePort,
 }
 
 impl Services {
     pub(super) fn of(services: impl Iterator<Item = ServicePort>) -> Self {
-        let mut all = Self::default();
+        let mut indexed = Self::default();
         for (rank, service) in services.enumerate() {
-            all.names.insert(service.key.name.clone());
-            all.ranked
-                .entry(service.key.namespace.clone())
-                .or_default()
-                .entry(service.key.name.clone())
-                .or_insert((rank, service));
+            indexed.names.insert(service.key.name.clone());
+            let by_name = indexed.ranked.entry(service.key.namespace.clone()).or_default();
+            by_name.entry(service.key.name.clone()).or_insert(RankedService { rank, service });
         }
-        all
+        indexed
     }
 
+    /// Whether any word of the text is the name of one of the Services.
     fn are_named_in(&self, text: &str) -> bool {
         words(&text.to_ascii_lowercase()).any(|word| self.names.contains(word))
     }
 
-    /// The first one that a name [`leads_to`].
-    fn find(&self, host: &str, from: &str) -> Option<&ServicePort> {
-        let namespaces = host
-            .split('.')
-            .skip(1)
-            .take(2)
-            .chain([from])
-            .filter_map(|namespace| self.ranked.get(namespace));
-        let named = namespaces
-            .flat_map(|services| host.split('.').take(2).filter_map(|name| services.get(name)));
-        named
-            .filter(|(_, service)| leads_to(host, &service.key, service.headless, from))
-            .min_by_key(|(rank, _)| rank)
-            .map(|(_, service)| service)
+    /// Returns the first Service that a host [`leads_to`], for a client in `client_namespace`.
+    fn find(&self, host: &str, client_namespace: &str) -> Option<&ServicePort> {
+        // A host is `[POD.]SERVICE[.NAMESPACE]`, so the Service is its first or second label, and
+        // the namespace is its second or third.
+        let mut candidates: Vec<&RankedService> = Vec::new();
+        for namespace in host.split('.').skip(1).take(2).chain([client_namespace]) {
+            if let Some(by_name) = self.ranked.get(namespace) {
+                candidates.extend(host.split('.').take(2).filter_map(|name| by_name.get(name)));
+            }
+        }
+
+        candidates.sort_by_key(|candidate| candidate.rank);
+        candidates
+            .into_iter()
+            .map(|candidate| &candidate.service)
+            .find(|service| leads_to(host, &service.key, service.headless, client_namespace))
     }
 }
 
-/// All ways in which a container names one of these Services.
+/// Returns all ways in which a container names one of these Services.
 pub(super) fn addresses(
     container: &Container<'_>,
     environment: &[Variable],
     files: &[File],
     services: &Services,
 ) -> Vec<Address> {
-    // Most containers name none, and reading their settings would take most of the time.
+    // Most containers name no Service, and reading their settings would take most of the time.
     if !texts(container, environment, files).any(|text| services.are_named_in(text)) {
         return Vec::new();
     }
+
     let namespace = container.workload.object.namespace();
     let settings = settings::read(container, environment, files);
-    let lines: Vec<_> = files
+    let file_lines: Vec<Setting> = files
         .iter()
         .filter(|file| services.are_named_in(&file.content))
         .flat_map(settings::lines)
         .collect();
-    let mut found: Vec<Address> = Vec::new();
-    for setting in settings
-        .iter()
-        .chain(&lines)
-        .filter(|one| one.value.as_deref().is_some_and(|value| services.are_named_in(value)))
-    {
-        for written in configured::mentioned(setting, &settings, |host| {
-            services.find(host, namespace).is_some()
-        }) {
-            for (host, port) in written.hosts {
-                let Some(service) = services.find(&host, namespace) else { continue };
-                let address = Address {
-                    service: service.key.clone(),
-                    host,
-                    port,
-                    database: written.database,
-                    variable: setting.name.clone(),
-                    place: setting.place.clone(),
-                };
-                if !found.iter().any(|earlier| address.repeats(earlier)) {
-                    found.push(address);
-                }
+
+    let mut distinct: Vec<Address> = Vec::new();
+    for setting in settings.iter().chain(&file_lines) {
+        for address in addresses_in_setting(setting, &settings, services, namespace) {
+            if !distinct.iter().any(|earlier| address.repeats(earlier)) {
+                distinct.push(address);
             }
         }
     }
-    found
+    distinct
+}
+
+/// Returns the ways in which one setting names the Services. `settings` are all of the container's.
+fn addresses_in_setting(
+    setting: &Setting,
+    settings: &[Setting],
+    services: &Services,
+    client_namespace: &str,
+) -> Vec<Address> {
+    if !setting.value.as_deref().is_some_and(|value| services.are_named_in(value)) {
+        return Vec::new();
+    }
+
+    let is_redis_host = |host: &str| services.find(host, client_namespace).is_some();
+    let mut in_setting = Vec::new();
+    for parsed in configured::mentioned(setting, settings, is_redis_host) {
+        for (host, port) in parsed.hosts {
+            let Some(service) = services.find(&host, client_namespace) else { continue };
+            in_setting.push(Address {
+                service: service.key.clone(),
+                host,
+                port,
+                database: parsed.database,
+                variable: setting.name.clone(),
+                place: setting.place.clone(),
+            });
+        }
+    }
+    in_setting
 }
 
 /// Whether a container names a domain, an IP address or a Service that does not lead to the pods of
@@ -128,18 +159,22 @@ pub(in crate::manifest) fn may_name_outside_host(
 ) -> bool {
     let environment = set.environment(container);
     let files = set.mounted_files(container);
-    let from = container.workload.object.namespace();
-    let (inside, outside): (Vec<&Object>, Vec<&Object>) =
+    let namespace = container.workload.object.namespace();
+    let (inside_services, outside_services): (Vec<&Object>, Vec<&Object>) =
         set.all.of_kind("Service").partition(|service| has_pods(set, service));
-    let mut texts = texts(container, &environment, &files);
-    texts.any(|text| {
-        outside.iter().any(|service| mentions(text, service, from))
-            || has_other_host(text, &inside, from)
-    })
+
+    for text in texts(container, &environment, &files) {
+        let names_outside_service =
+            outside_services.iter().any(|service| mentions_service(text, service, namespace));
+        if names_outside_service || has_host_other_than(text, &inside_services, namespace) {
+            return true;
+        }
+    }
+    false
 }
 
-/// An ExternalName Service ignores its selector, and one without a selector has endpoints that can
-/// be anywhere.
+/// Whether the Service leads to pods of the manifests. An ExternalName Service ignores its
+/// selector, and a Service without a selector has endpoints that can be anywhere.
 fn has_pods<'s>(set: &Index<'s>, service: &'s Object) -> bool {
     service.str_at("/spec/type") != Some("ExternalName")
         && set.candidates(service).iter().any(|workload| index::leads_to(service, workload))
@@ -147,55 +182,64 @@ fn has_pods<'s>(set: &Index<'s>, service: &'s Object) -> bool {
 
 /// Whether a text has the name of the Service as a word, or one of the variables that hold its
 /// address.
-fn mentions(text: &str, service: &Object, from: &str) -> bool {
-    if service.namespace() != from {
+fn mentions_service(text: &str, service: &Object, client_namespace: &str) -> bool {
+    let name = service.name();
+    if service.namespace() != client_namespace {
+        let text = text.to_ascii_lowercase();
         // A variable may stand for the namespace.
         return [service.namespace(), "$"]
             .iter()
-            .any(|rest| text.to_ascii_lowercase().contains(&format!("{}.{rest}", service.name())));
+            .any(|namespace| text.contains(&format!("{name}.{namespace}")));
     }
-    let prefix = service.name().to_ascii_uppercase().replace('-', "_");
+
+    let prefix = name.to_ascii_uppercase().replace('-', "_");
     let has_variable =
         ["_SERVICE_HOST", "_PORT"].iter().any(|ending| text.contains(&format!("{prefix}{ending}")));
-    has_variable || words(text).any(|word| word.eq_ignore_ascii_case(service.name()))
+    has_variable || words(text).any(|word| word.eq_ignore_ascii_case(name))
 }
 
+/// Splits a text into the words that may be the name of a Service.
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-')
         .map(|word| word.trim_start_matches('-'))
 }
 
-fn has_other_host(text: &str, services: &[&Object], from: &str) -> bool {
+/// Whether a text has a remote host that is none of these Services.
+fn has_host_other_than(text: &str, services: &[&Object], client_namespace: &str) -> bool {
     let mut hosts = address::Address::within(text, false).flat_map(|address| address.hosts);
-    hosts.any(|(host, port)| is_remote_name(&host, port) && !is_service(services, &host, from))
+    hosts.any(|(host, port)| {
+        is_remote_name(&host, port) && !names_any_service(&host, services, client_namespace)
+    })
 }
 
-/// In doubt, a word with a dot is a host.
+/// Whether a word is a remote IP address or a domain name. In doubt, a word with a dot is one.
 fn is_remote_name(word: &str, port: Option<u16>) -> bool {
-    /// Endings of files, and of the calls in a Lua script.
-    const NO_DOMAINS: [&str; 14] = [
+    /// The endings of file names, and of the calls in a Lua script.
+    const NON_DOMAIN_ENDINGS: [&str; 14] = [
         "acl", "aof", "call", "conf", "crt", "csv", "json", "key", "log", "lua", "pem", "rdb",
         "sh", "txt",
     ];
+
     if let Ok(address) = word.parse::<IpAddr>() {
         return !address.is_loopback() && !address.is_unspecified();
     }
+
     let Some((_, ending)) = word.trim_end_matches('.').rsplit_once('.') else { return false };
     let follows_variable = word.starts_with(".svc");
-    let is_file = port.is_none() && NO_DOMAINS.contains(&ending);
+    let is_file = port.is_none() && NON_DOMAIN_ENDINGS.contains(&ending);
     ending.starts_with(char::is_alphabetic) && !is_file && !follows_variable
 }
 
-/// Whether it names one of these Services, or one of its pods.
-fn is_service(services: &[&Object], host: &str, from: &str) -> bool {
-    // A variable leaves the name of the pod empty.
-    let names_pod = host
-        .split('.')
-        .next()
-        .is_some_and(|first| first.is_empty() || first.ends_with(char::is_numeric));
-    services.iter().any(|service| leads_to(host, &service.key(), names_pod, from))
+/// Whether the host names one of these Services, or a pod behind one.
+fn names_any_service(host: &str, services: &[&Object], client_namespace: &str) -> bool {
+    // If a variable stands for the name of the pod, the first label is empty.
+    let first_label = host.split('.').next().unwrap_or_default();
+    let names_pod = first_label.is_empty() || first_label.ends_with(char::is_numeric);
+    services.iter().any(|service| leads_to(host, &service.key(), names_pod, client_namespace))
 }
 
+/// Returns every text of a container that may hold an address: the values of its variables, the
+/// words of its command line, and the contents of its files.
 fn texts<'a>(
     container: &Container<'a>,
     environment: &'a [Variable],
@@ -209,31 +253,29 @@ fn texts<'a>(
     variables.chain(arguments).chain(files.iter().map(|file| file.content.as_str()))
 }
 
-impl Address {
-    /// A script or a line of a file may repeat what a named setting has.
-    fn repeats(&self, earlier: &Self) -> bool {
-        let has_same_name = self.variable.is_empty() || self.variable == earlier.variable;
-        let has_same_port = self.port.is_none() || self.port == earlier.port;
-        self.host == earlier.host && has_same_name && has_same_port
-    }
-}
-
-/// Whether a name leads to a Service, from a namespace: `redis`, `redis.ns`,
-/// `redis.ns.svc.cluster.local`, `redis-0.redis.ns.svc`.
-pub(super) fn leads_to(host: &str, service: &ObjectKey, is_headless: bool, from: &str) -> bool {
+/// Whether a host name leads to a Service, for a client in `client_namespace`. Such names are
+/// `redis`, `redis.ns`, `redis.ns.svc.cluster.local`, and for a pod `redis-0.redis.ns.svc`.
+pub(super) fn leads_to(
+    host: &str,
+    service: &ObjectKey,
+    is_headless: bool,
+    client_namespace: &str,
+) -> bool {
     let host = host.trim_end_matches('.');
     let host = host.strip_suffix(".cluster.local").unwrap_or(host);
     let host = host.strip_suffix(".svc").unwrap_or(host);
-    let name = service.name.as_str();
-    let namespace = service.namespace.as_str();
-    let parts: Vec<&str> = host.split('.').collect();
-    match parts.as_slice() {
-        [one] => *one == name && from == namespace,
-        [first, second] => {
-            (*first == name && *second == namespace)
-                || (is_headless && *second == name && from == namespace)
-        }
-        [_, second, third] => is_headless && *second == name && *third == namespace,
+    let labels: Vec<&str> = host.split('.').collect();
+
+    // Only a headless Service gives its pods names, which have one more label in front.
+    let names_pod = is_headless && names_service(&labels[1..], service, client_namespace);
+    names_pod || names_service(&labels, service, client_namespace)
+}
+
+/// Whether the labels are `SERVICE` in the Service's own namespace, or `SERVICE.NAMESPACE`.
+fn names_service(labels: &[&str], service: &ObjectKey, client_namespace: &str) -> bool {
+    match *labels {
+        [name] => name == service.name && client_namespace == service.namespace,
+        [name, namespace] => name == service.name && namespace == service.namespace,
         _ => false,
     }
 }

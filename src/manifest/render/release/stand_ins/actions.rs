@@ -1,28 +1,39 @@
-//! Reads which values each action of a Go template uses. It evaluates nothing.
+//! Finds out which Helm values each action of a Go template uses. An action is the code between
+//! `{{` and `}}`.
+//!
+//! Nothing is evaluated. Values are only followed through `with` blocks and template variables.
 
-use crate::manifest::render::release::{calls::token_length, values::pointer_of};
+use crate::manifest::{
+    object::pointer,
+    render::release::{calls::token_length, values::pointer_of},
+};
 use std::{collections::HashMap, ops::RangeInclusive};
 
 /// How many enclosing blocks count as the condition of a `fail`.
-const CONDITIONS: usize = 3;
+const MAX_CONDITION_BLOCKS: usize = 3;
+/// How many values count from the condition of each of those blocks.
+const MAX_VALUES_PER_CONDITION: usize = 8;
 
-/// What stands between `{{` and `}}`.
+/// The code between `{{` and `}}`.
 pub(super) struct Action<'t> {
+    /// The numbers of its lines in the template, counted from 1.
     pub(super) lines: RangeInclusive<usize>,
-    /// A chain of fields is one word.
+    /// Its tokens. A chain of fields such as `.Values.a.b` is one word.
     words: Vec<&'t str>,
     /// The name of the `define` that it is in.
     pub(super) helper: Option<&'t str>,
-    /// Pointers into the values of its chart. For a `fail`, those of the conditions around it too.
+    /// JSON pointers to the values of its chart that it uses. A `fail` also has those of the
+    /// conditions around it.
     pub(super) values: Vec<String>,
 }
 
 impl<'t> Action<'t> {
+    /// Whether it calls one of these functions.
     pub(super) fn calls(&self, functions: &[&str]) -> bool {
         self.words.iter().any(|word| functions.contains(word))
     }
 
-    /// Its strings, as they are written.
+    /// Returns its string literals without their quotes. Escapes stay as they are written.
     pub(super) fn strings(&self) -> impl Iterator<Item = &'t str> {
         self.words
             .iter()
@@ -31,103 +42,171 @@ impl<'t> Action<'t> {
     }
 }
 
+/// Returns the actions of a template in their order.
+pub(super) fn of(template: &str) -> Vec<Action<'_>> {
+    let mut reader = ActionReader::default();
+    let mut actions = Vec::new();
+    let mut rest = template;
+    let mut line = 1;
+
+    while let Some((before, inside)) = rest.split_once("{{") {
+        let (words, after) = split_action(inside);
+        let action_text = &inside[..inside.len() - after.len()];
+        let first_line = line + before.matches('\n').count();
+        line = first_line + action_text.matches('\n').count();
+
+        actions.push(reader.read(words, first_line..=line));
+        rest = after;
+    }
+    actions
+}
+
+/// An `if`, `with`, `range`, `block` or `define` that has not ended yet.
 #[derive(Default)]
-struct Block<'t> {
-    /// The value that `.` stands for.
+struct TemplateBlock<'t> {
+    /// The JSON pointer to the value that `.` stands for. `None` if `.` is not a known value.
     dot: Option<String>,
+    /// The name of the `define` that it is, or that it is in.
     helper: Option<&'t str>,
+    /// The values that its condition uses, including those of each `else if` so far.
     condition: Vec<String>,
 }
 
-pub(super) fn of(template: &str) -> Vec<Action<'_>> {
-    let (mut all, mut blocks, mut variables) =
-        (Vec::new(), Vec::<Block<'_>>::new(), HashMap::<&str, String>::new());
-    let (mut rest, mut line) = (template, 1);
-    while let Some((before, inside)) = rest.split_once("{{") {
-        let words;
-        (words, rest) = words_of(inside);
-        let first = line + before.matches('\n').count();
-        line = first + inside[..inside.len() - rest.len()].matches('\n').count();
-        let (dot, helper) =
-            blocks.last().map(|block| (block.dot.clone(), block.helper)).unwrap_or_default();
-        let value = |word: &&str| {
-            let (head, fields) = word.split_once('.').unwrap_or((*word, ""));
-            let below = if fields.is_empty() { String::new() } else { pointer_of(fields) };
-            match word.split_once(".Values.") {
-                _ if !word.starts_with(['.', '$']) => None,
-                Some((_, key)) => Some(pointer_of(key)),
-                None if head.is_empty() => Some(dot.clone()? + &below),
-                None => Some(variables.get(head)?.clone() + &below),
+/// Keeps track of the open blocks and of the variables while a template is read.
+#[derive(Default)]
+struct ActionReader<'t> {
+    /// The innermost block is last.
+    blocks: Vec<TemplateBlock<'t>>,
+    /// The JSON pointer to the value that each variable holds.
+    variables: HashMap<&'t str, String>,
+}
+
+impl<'t> ActionReader<'t> {
+    /// Reads the next action of the template.
+    fn read(&mut self, words: Vec<&'t str>, lines: RangeInclusive<usize>) -> Action<'t> {
+        // In an assignment, the expression begins at the `=`.
+        let expression_start = words.iter().position(|word| *word == "=").unwrap_or(0);
+        let mut values = Vec::new();
+        for (index, word) in words.iter().enumerate().skip(expression_start) {
+            if let Some(at) = self.value_pointer(word) {
+                values.push(at + &keys_looked_up(&words[..index], &words[index + 1..]));
             }
-        };
-        let assigned = words.iter().position(|word| *word == "=");
-        let with_keys =
-            |at: usize| Some(value(&words[at])? + &keys_looked_up(&words[..at], &words[at + 1..]));
-        let values: Vec<String> =
-            (assigned.unwrap_or(0)..words.len()).filter_map(with_keys).collect();
-        if let Some(name) =
-            words[..assigned.unwrap_or(0)].iter().copied().rfind(|word| word.starts_with('$'))
-        {
-            variables.remove(name);
-            variables.extend(values.first().map(|value| (name, value.clone())));
         }
-        let mut action = Action { lines: first..=line, words, helper, values };
+
+        let assigned =
+            words[..expression_start].iter().copied().rfind(|word| word.starts_with('$'));
+        if let Some(variable) = assigned {
+            self.variables.remove(variable);
+            if let Some(at) = values.first() {
+                self.variables.insert(variable, at.clone());
+            }
+        }
+
+        let helper = self.blocks.last().and_then(|block| block.helper);
+        let mut action = Action { lines, words, helper, values };
+        self.follow_control_flow(&mut action);
+        action
+    }
+
+    /// Opens or closes a block. A `fail` gets the values of the conditions that lead to it.
+    fn follow_control_flow(&mut self, action: &mut Action<'t>) {
+        let helper = action.helper;
         let condition = action.values.clone();
+
         match action.words.first().copied().unwrap_or_default() {
-            "if" => blocks.push(Block { dot, helper, condition }),
-            "with" => blocks.push(Block { dot: condition.first().cloned(), helper, condition }),
-            "range" | "block" => blocks.push(Block { helper, ..Block::default() }),
-            "define" => blocks.push(Block { helper: action.strings().next(), ..Block::default() }),
-            "else" => blocks
-                .last_mut()
-                .into_iter()
-                .for_each(|block| block.condition.extend_from_slice(&condition)),
-            "end" => _ = blocks.pop(),
+            "if" => {
+                let dot = self.dot();
+                self.blocks.push(TemplateBlock { dot, helper, condition });
+            }
+            "with" => {
+                let dot = condition.first().cloned();
+                self.blocks.push(TemplateBlock { dot, helper, condition });
+            }
+            "range" | "block" => {
+                self.blocks.push(TemplateBlock { helper, ..TemplateBlock::default() });
+            }
+            "define" => {
+                let name = action.strings().next();
+                self.blocks.push(TemplateBlock { helper: name, ..TemplateBlock::default() });
+            }
+            "else" => {
+                if let Some(block) = self.blocks.last_mut() {
+                    block.condition.extend(condition);
+                }
+            }
+            "end" => {
+                self.blocks.pop();
+            }
             _ if action.calls(&["fail"]) => {
-                action.values.extend(
-                    blocks
-                        .iter()
-                        .rev()
-                        .take(CONDITIONS)
-                        .flat_map(|block| block.condition.iter().take(8).cloned()),
-                );
+                for block in self.blocks.iter().rev().take(MAX_CONDITION_BLOCKS) {
+                    let used = block.condition.iter().take(MAX_VALUES_PER_CONDITION);
+                    action.values.extend(used.cloned());
+                }
             }
             _ => {}
         }
-        all.push(action);
     }
-    all
+
+    fn dot(&self) -> Option<String> {
+        self.blocks.last()?.dot.clone()
+    }
+
+    /// Returns the JSON pointer to the value that a word such as `.Values.a`, `.b` or `$c.d` stands
+    /// for. `None` if the word is not a known value.
+    fn value_pointer(&self, word: &str) -> Option<String> {
+        if !word.starts_with(['.', '$']) {
+            return None;
+        }
+        if let Some((_, key)) = word.split_once(".Values.") {
+            return Some(pointer_of(key));
+        }
+
+        let (variable, fields) = word.split_once('.').unwrap_or((word, ""));
+        let base =
+            if variable.is_empty() { self.dot()? } else { self.variables.get(variable)?.clone() };
+        if fields.is_empty() { Some(base) } else { Some(base + &pointer_of(fields)) }
+    }
 }
 
-/// The pointer that `dig`, `index` or `get` follows into the value between these words.
+/// Returns the JSON pointer that `dig`, `index` or `get` follows into a value, given the words
+/// before and after that value. Empty if the value is not an argument of one of these functions.
 fn keys_looked_up(before: &[&str], after: &[&str]) -> String {
-    let is_string = |word: &&&str| word.starts_with('"');
-    let first_string = before.len() - before.iter().rev().take_while(is_string).count();
-    let keys = match (before[..first_string].last().copied(), &before[first_string..]) {
+    let strings_before = before.iter().rev().take_while(|word| word.starts_with('"')).count();
+    let (up_to_function, arguments_before) = before.split_at(before.len() - strings_before);
+
+    let keys = match (up_to_function.last().copied(), arguments_before) {
+        // dig "a" "b" "default" .Values.map
         (Some("dig"), [keys @ .., _default]) => keys,
-        (Some("index" | "get"), []) => &after[..after.iter().take_while(is_string).count()],
+        // index .Values.map "a" "b"
+        (Some("index" | "get"), []) => {
+            let strings_after = after.iter().take_while(|word| word.starts_with('"')).count();
+            &after[..strings_after]
+        }
         _ => return String::new(),
     };
-    keys.iter()
-        .fold(String::new(), |at, key| crate::manifest::pointer::join(&at, key.trim_matches('"')))
+    keys.iter().fold(String::new(), |at, key| pointer::join(&at, key.trim_matches('"')))
 }
 
-/// The words of the action with which a text begins, and the text after it.
-fn words_of(text: &str) -> (Vec<&str>, &str) {
-    let (mut words, mut at) = (Vec::new(), 0);
-    while at < text.len() {
-        let start = at;
-        at += token_length(&text[at..]);
-        while text[start..].starts_with(['.', '$']) && text[at..].starts_with('.') {
-            at += token_length(&text[at..]);
+/// Splits the text after a `{{` into the words of the action and the text after its `}}`. Comments
+/// are left out.
+fn split_action(text: &str) -> (Vec<&str>, &str) {
+    let mut words = Vec::new();
+    let mut end = 0;
+    while end < text.len() {
+        let start = end;
+        end += token_length(&text[end..]);
+        // The fields after a variable or after another field belong to the same word.
+        while text[start..].starts_with(['.', '$']) && text[end..].starts_with('.') {
+            end += token_length(&text[end..]);
         }
-        match &text[start..at] {
+
+        match &text[start..end] {
             "}}" | "-}}" => break,
             word if word == "-" || word.trim().is_empty() || word.starts_with("/*") => {}
             word => words.push(word),
         }
     }
-    (words, &text[at..])
+    (words, &text[end..])
 }
 
 #[cfg(test)]

@@ -1,6 +1,9 @@
-//! Finds the value that Helm's error is about, and proposes stand-ins for it.
+//! Finds the value that an error of Helm is about, and proposes stand-ins for it.
+//!
+//! The error comes either from the chart's `values.schema.json` or from a template. The caller adds
+//! the proposed stand-in and runs Helm again, until the chart renders or no proposal is left.
 
-use super::{MARKER, StandIn, actions, actions::Action, is_password_at};
+use super::{MARKER, StandIn, actions, actions::Action, in_top_chart, is_password_at};
 use crate::{
     base::trust::Trust,
     manifest::{
@@ -18,20 +21,53 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Each costs a run of Helm.
-const MOST_TRIALS: usize = 40;
+/// How many stand-ins are tried for one chart. Each costs a run of Helm.
+const MAX_TRIALS: usize = 40;
+/// The length of the second marker that is tried for a value, in case the first is too short.
+const LONG_MARKER_LENGTH: usize = 32;
+/// A marker is not longer than this, whatever `minLength` the schema has.
+const MAX_MARKER_LENGTH: u64 = 256;
+/// A shorter part of a message may be in an error by chance.
+const MIN_QUOTED_LENGTH: usize = 4;
 
+/// The state of the search for the stand-ins of one chart.
 pub(in crate::manifest::render::release) struct Search<'c> {
     chart: &'c Chart,
-    /// The user's values over the defaults.
+    /// The user's values merged over the defaults.
     values: Value,
+    /// The schemas of the chart and its subcharts, each after the JSON pointer to its values.
     schemas: Vec<(String, Value)>,
+    /// The documents in which the chart shows example values.
     examples: Vec<Value>,
     /// The actions that call `required` or `fail`.
     checks: Vec<Action<'c>>,
-    /// The stand-ins that are still to be tried for each value.
-    open: BTreeMap<String, std::vec::IntoIter<(Value, bool)>>,
+    /// The proposals that are still to be tried, for each value that has got a stand-in.
+    untried: BTreeMap<String, std::vec::IntoIter<StandInProposal>>,
     trials: usize,
+}
+
+/// A value that an error may be about.
+struct SuspectValue {
+    at: String,
+    /// Whether the chart needs exactly this value, so that no other would do.
+    is_required: bool,
+}
+
+struct StandInProposal {
+    value: Value,
+    /// Whether the value is a text that can be found again in the rendered objects.
+    is_marker: bool,
+}
+
+impl StandInProposal {
+    fn plain(value: Value) -> Self {
+        Self { value, is_marker: false }
+    }
+
+    /// Pads the text with `x` up to this length.
+    fn marker(text: &str, length: usize) -> Self {
+        Self { value: json!(format!("{text:x<length$}")), is_marker: true }
+    }
 }
 
 impl<'c> Search<'c> {
@@ -46,216 +82,300 @@ impl<'c> Search<'c> {
             .flat_map(actions::of)
             .filter(|action| action.calls(&["required", "fail"]))
             .collect();
-        let examples = chart
-            .folder()
-            .map(example_files)
-            .unwrap_or_default()
-            .into_iter()
-            .filter(|file| trust.is_inside(file));
-        // An example that cannot be read gives no stand-in.
-        let examples = examples
-            .filter_map(|file| Some(values::read(&file, trust.root()).ok()?.json))
-            .collect();
+        let examples = read_examples(chart, trust);
+
         Self {
             chart,
             values,
             schemas: chart.schemas(),
             examples,
             checks,
-            open: BTreeMap::new(),
+            untried: BTreeMap::new(),
             trials: 0,
         }
     }
 
-    /// The next stand-in that may remove this error.
+    /// Returns the next stand-in that may remove this error of Helm. `None` ends the search.
     pub(in crate::manifest::render::release) fn next(&mut self, error: &str) -> Option<StandIn> {
         self.trials += 1;
+        if self.trials > MAX_TRIALS {
+            return None;
+        }
+
         let mut suspects = if error.contains("schema(s)") {
-            self.of_schema(error)
+            self.suspects_in_schema_error(error)
         } else {
-            self.of_template(error)
+            self.suspects_in_template_error(error)
         };
-        suspects.retain(|(at, _)| self.trials <= MOST_TRIALS && self.is_unset(at));
-        // Where the chart offers a choice, a password changes the least.
-        suspects.sort_by_key(|(at, is_required)| (!is_required, !is_password_at(at)));
-        suspects.into_iter().find_map(|(at, is_required)| {
+        suspects.retain(|suspect| self.is_unset(&suspect.at));
+        // Required values come first. Where the chart offers a choice, a password changes the
+        // least.
+        suspects.sort_by_key(|suspect| (!suspect.is_required, !is_password_at(&suspect.at)));
+
+        for SuspectValue { at, is_required } in suspects {
             let proposals = self.proposals(&at).into_iter();
-            let (value, is_marker) = self.open.entry(at.clone()).or_insert(proposals).next()?;
-            Some(StandIn { at, value, is_marker, is_required })
-        })
+            let untried = self.untried.entry(at.clone()).or_insert(proposals);
+            if let Some(StandInProposal { value, is_marker }) = untried.next() {
+                return Some(StandIn { at, value, is_marker, is_required });
+            }
+        }
+        None
     }
 
-    /// Whether it has no value, and could get one.
+    /// Whether a value is missing or empty, and can be set without replacing a value above it.
     fn is_unset(&self, at: &str) -> bool {
-        let mut above = std::iter::successors(pointer::parent(at), |at| pointer::parent(at));
-        pointer::get(&self.values, at).is_none_or(|value| value.is_null() || value == "")
-            && above.all(|at| {
-                pointer::get(&self.values, at)
-                    .is_none_or(|value| value.is_object() || value.is_null())
-            })
+        if pointer::get(&self.values, at).is_some_and(is_given) {
+            return false;
+        }
+
+        let ancestors = std::iter::successors(pointer::parent(at), |at| pointer::parent(at));
+        ancestors
+            .filter_map(|ancestor| pointer::get(&self.values, ancestor))
+            .all(|value| value.is_object() || value.is_null())
     }
 
-    /// The values that the failed action uses or its message names, each with whether no other
-    /// value would do.
-    fn of_template(&self, error: &str) -> Vec<(String, bool)> {
+    /// Returns the values that the failed action uses, or that its message names.
+    fn suspects_in_template_error(&self, error: &str) -> Vec<SuspectValue> {
         let locations: Vec<(PathBuf, usize)> =
-            error.split([' ', '(', ')']).filter_map(location).collect();
-        let Some((template, _)) = locations.first() else { return Vec::new() };
-        let parts: Vec<_> = template.iter().collect();
-        let prefix = parts.chunks_exact(2).take_while(|pair| pair[0] == "charts");
-        let prefix =
-            prefix.fold(String::new(), |at, pair| pointer::join(&at, &pair[1].to_string_lossy()));
-        let whole = |at: &str| {
-            if at.starts_with("/global/") { at.to_owned() } else { format!("{prefix}{at}") }
-        };
-        let (mut all, is_check) = (Vec::new(), error.contains("execution error"));
-        let mut add = |action: &Action<'_>| {
-            let is_required = action.calls(&["required"]);
-            // Any other error about a missing value is a mistake in the chart.
-            let values = action.values.iter().filter(|at| {
-                is_check || is_required || is_password_at(at) || self.open.contains_key(&whole(at))
-            });
-            all.extend(values.map(|at| (whole(at), is_required)));
-        };
+            error.split([' ', '(', ')']).filter_map(parse_file_and_line).collect();
+        let Some((outermost_template, _)) = locations.first() else { return Vec::new() };
+        let prefix = values_prefix(outermost_template);
+        let is_failed_check = error.contains("execution error");
+
+        let mut suspects: Vec<SuspectValue> = Vec::new();
         for (file, line) in &locations {
             let text = self.chart.file(file).map(|(_, text)| text).unwrap_or_default();
-            actions::of(&text)
-                .iter()
-                .filter(|action| action.lines.contains(line))
-                .for_each(&mut add);
+            for action in actions::of(&text) {
+                if action.lines.contains(line) {
+                    suspects.extend(self.suspects_in_action(&action, &prefix, is_failed_check));
+                }
+            }
         }
-        // Helm names the outermost template, and the check may be in a helper.
-        let is_quoted = |message: &str| {
-            message
-                .split(['%', '\\', '\n'])
-                .any(|part| part.trim().len() > 3 && error.contains(part.trim()))
-        };
-        self.checks
-            .iter()
-            .filter(|action| is_check && action.strings().any(is_quoted))
-            .for_each(&mut add);
-        let words = error
-            .split(|letter: char| !letter.is_alphanumeric() && !"._-".contains(letter))
-            .filter(|_| is_check);
-        let named = words
-            .map(|word| whole(&pointer_of(word.trim_matches('.').trim_start_matches("Values."))));
-        all.extend(
-            named.filter(|at| pointer::get(&self.values, at).is_some()).map(|at| (at, false)),
-        );
-        all
+        if !is_failed_check {
+            return suspects;
+        }
+
+        // Helm names the outermost template, but the check may be in a helper.
+        for action in &self.checks {
+            if action.strings().any(|message| is_quoted_in(error, message)) {
+                suspects.extend(self.suspects_in_action(action, &prefix, is_failed_check));
+            }
+        }
+
+        // The message of the check may name values.
+        for word in error.split(|letter: char| !letter.is_alphanumeric() && !"._-".contains(letter))
+        {
+            let key = word.trim_matches('.').trim_start_matches("Values.");
+            let at = in_top_chart(&prefix, &pointer_of(key));
+            if pointer::get(&self.values, &at).is_some() {
+                suspects.push(SuspectValue { at, is_required: false });
+            }
+        }
+        suspects
     }
 
-    fn of_schema(&self, error: &str) -> Vec<(String, bool)> {
+    /// `is_failed_check` means that the error comes from a call of `required` or `fail`.
+    fn suspects_in_action(
+        &self,
+        action: &Action<'_>,
+        prefix: &str,
+        is_failed_check: bool,
+    ) -> Vec<SuspectValue> {
+        let is_required = action.calls(&["required"]);
+        let is_demanded = is_failed_check || is_required;
+
+        let mut suspects = Vec::new();
+        for used_at in &action.values {
+            let at = in_top_chart(prefix, used_at);
+            // Any other error about a missing value is a mistake in the chart.
+            if is_demanded || is_password_at(used_at) || self.untried.contains_key(&at) {
+                suspects.push(SuspectValue { at, is_required });
+            }
+        }
+        suspects
+    }
+
+    /// Returns the refused values, in the top chart and in each subchart that the error lists.
+    fn suspects_in_schema_error(&self, error: &str) -> Vec<SuspectValue> {
         let refused = refused_by_schema(error);
-        let is_listed = |prefix: &str| {
-            prefix.rsplit_once('/').is_none_or(|(_, name)| error.contains(&format!(" {name}: - ")))
-        };
-        let prefixes =
-            self.schemas.iter().map(|(prefix, _)| prefix).filter(|prefix| is_listed(prefix));
-        prefixes
-            .flat_map(|prefix| refused.iter().map(move |at| (format!("{prefix}{at}"), true)))
-            .collect()
+        let mut suspects = Vec::new();
+        for (prefix, _) in &self.schemas {
+            if let Some((_, subchart)) = prefix.rsplit_once('/')
+                && !error.contains(&format!(" {subchart}: - "))
+            {
+                continue;
+            }
+            for at in &refused {
+                suspects.push(SuspectValue { at: format!("{prefix}{at}"), is_required: true });
+            }
+        }
+        suspects
     }
 
-    /// What the schema says about a value.
-    fn schema_of(&self, at: &str) -> &Value {
-        let described = self.schemas.iter().find_map(|(prefix, schema)| {
-            at.strip_prefix(prefix.as_str())?.strip_prefix('/')?.split('/').try_fold(
-                schema,
-                |above, key| {
-                    let own = above["properties"].get(pointer::unescape(key))?;
-                    own["$ref"]
-                        .as_str()
-                        .map_or(Some(own), |target| pointer::get(schema, target.strip_prefix('#')?))
-                },
-            )
-        });
-        described.unwrap_or(&Value::Null)
-    }
+    /// Returns the stand-ins to try for a value, the best first.
+    fn proposals(&self, at: &str) -> Vec<StandInProposal> {
+        let schema = self.schema_for(at);
+        let example = self.example_for(at, schema).map(StandInProposal::plain);
 
-    /// The stand-ins for a value, the best first, each with whether it is a text that can be found
-    /// in the objects.
-    fn proposals(&self, at: &str) -> Vec<(Value, bool)> {
-        let schema = self.schema_of(at);
-        let typed = match schema["type"].as_str().or(schema["type"][0].as_str()) {
-            _ if !schema["const"].is_null() => Some(schema["const"].clone()),
-            Some("integer" | "number") => Some(schema.get("minimum").cloned().unwrap_or(json!(1))),
-            Some("boolean") => Some(json!(false)),
-            Some("object") => Some(json!({})),
-            Some("array") => Some(json!([])),
-            _ => None,
-        };
-        let is_given = |value: &&Value| !value.is_null() && **value != "";
-        let typed = list(schema, "/enum").iter().find(is_given).cloned().or(typed);
-        let examples = self.examples.iter().filter_map(|example| pointer::get(example, at));
-        let example = examples
-            .chain(list(schema, "/examples"))
-            .chain(schema.get("default"))
-            .find(is_given)
-            .cloned();
+        if let Some(value) = value_from_schema(schema) {
+            let mut proposals = vec![StandInProposal::plain(value)];
+            proposals.extend(example);
+            return proposals;
+        }
+
         let text = if is_password_at(at) {
             STAND_IN_PASSWORD.to_owned()
         } else {
-            format!("{MARKER}{:02}", self.open.len())
+            format!("{MARKER}{:02}", self.untried.len())
         };
-        let least = schema["minLength"]
-            .as_u64()
-            .and_then(|length| usize::try_from(length.min(256)).ok())
-            .unwrap_or(0);
-        let [short, long] = [least, least.max(32)]
-            .map(|length| typed.is_none().then(|| (json!(format!("{text:x<length$}")), true)));
-        [typed.map(|value| (value, false)), short, example.map(|value| (value, false)), long]
-            .into_iter()
-            .flatten()
-            .collect()
+        let min_length = schema["minLength"].as_u64().unwrap_or(0).min(MAX_MARKER_LENGTH);
+        let min_length = usize::try_from(min_length).unwrap_or(0);
+
+        let mut proposals = vec![StandInProposal::marker(&text, min_length)];
+        proposals.extend(example);
+        proposals.push(StandInProposal::marker(&text, min_length.max(LONG_MARKER_LENGTH)));
+        proposals
+    }
+
+    /// Returns the part of a schema that describes a value, or null if there is none.
+    fn schema_for(&self, at: &str) -> &Value {
+        let described = self
+            .schemas
+            .iter()
+            .find_map(|(prefix, schema)| subschema(schema, at.strip_prefix(prefix.as_str())?));
+        described.unwrap_or(&Value::Null)
+    }
+
+    /// Returns an example for a value from the chart's example files, or else from its schema.
+    fn example_for(&self, at: &str, schema: &Value) -> Option<Value> {
+        let in_files = self.examples.iter().filter_map(|example| pointer::get(example, at));
+        let in_schema = list(schema, "/examples").iter().chain(schema.get("default"));
+        in_files.chain(in_schema).find(|value| is_given(value)).cloned()
     }
 }
 
-/// The path below the chart and the line of `chart/templates/a.yaml:4:6`.
-fn location(word: &str) -> Option<(PathBuf, usize)> {
+fn is_given(value: &Value) -> bool {
+    !value.is_null() && *value != ""
+}
+
+/// Follows a JSON pointer to a value through the `properties` and `$ref` fields of a schema.
+fn subschema<'s>(schema: &'s Value, at: &str) -> Option<&'s Value> {
+    let mut current = schema;
+    for key in at.strip_prefix('/')?.split('/') {
+        current = current["properties"].get(pointer::unescape(key))?;
+        if let Some(target) = current["$ref"].as_str() {
+            current = pointer::get(schema, target.strip_prefix('#')?)?;
+        }
+    }
+    Some(current)
+}
+
+/// Returns the simplest value that a schema allows. `None` if it may be any text.
+fn value_from_schema(schema: &Value) -> Option<Value> {
+    if let Some(choice) = list(schema, "/enum").iter().find(|choice| is_given(choice)) {
+        return Some(choice.clone());
+    }
+    if !schema["const"].is_null() {
+        return Some(schema["const"].clone());
+    }
+
+    match schema["type"].as_str().or(schema["type"][0].as_str())? {
+        "integer" | "number" => Some(schema.get("minimum").cloned().unwrap_or(json!(1))),
+        "boolean" => Some(json!(false)),
+        "object" => Some(json!({})),
+        "array" => Some(json!([])),
+        _ => None,
+    }
+}
+
+/// Returns the JSON pointer to the values of the subchart that has a template. For
+/// `charts/redis/templates/a.yaml` it is `/redis`; for a template of the top chart it is empty.
+fn values_prefix(template: &Path) -> String {
+    let components: Vec<_> = template.iter().collect();
+    let mut prefix = String::new();
+    for pair in components.chunks_exact(2).take_while(|pair| pair[0] == "charts") {
+        prefix = pointer::join(&prefix, &pair[1].to_string_lossy());
+    }
+    prefix
+}
+
+/// Whether an error has a literal part of a message, which may have placeholders and escapes.
+fn is_quoted_in(error: &str, message: &str) -> bool {
+    message
+        .split(['%', '\\', '\n'])
+        .map(str::trim)
+        .any(|part| part.len() >= MIN_QUOTED_LENGTH && error.contains(part))
+}
+
+/// Parses a word such as `chart/templates/a.yaml:4:6` into the path below the chart and the line.
+fn parse_file_and_line(word: &str) -> Option<(PathBuf, usize)> {
     let mut parts = word.split(':');
-    let (_, file) = parts.next().filter(|file| file.contains("templates/"))?.split_once('/')?;
-    Some((file.into(), parts.next()?.parse().ok()?))
+    let path = parts.next().filter(|path| path.contains("templates/"))?;
+    let (_chart, file) = path.split_once('/')?;
+    let line = parts.next()?.parse().ok()?;
+    Some((file.into(), line))
 }
 
-/// The pointers in the list of a schema's errors. Helm has changed their form in 3.18.
+/// Returns the JSON pointers to the values that Helm lists in a schema error.
 fn refused_by_schema(error: &str) -> Vec<String> {
-    let of_entry = |entry: &str| {
-        let (subject, reason) = entry.split_once(": ")?;
-        let at = match subject.strip_prefix("at '") {
-            Some(quoted) => quoted.trim_end_matches('\'').to_owned(),
-            None if subject == "(root)" => String::new(),
-            None => pointer_of(subject),
-        };
-        Some(match reason.split_once(" is required") {
-            Some((key, _)) => vec![pointer::join(&at, key)],
-            None if reason.starts_with("missing propert") => {
-                reason.split('\'').skip(1).step_by(2).map(|key| pointer::join(&at, key)).collect()
-            }
-            None => vec![at],
-        })
-    };
-    error.split(" - ").skip(1).filter_map(of_entry).flatten().collect()
+    error.split(" - ").skip(1).flat_map(refused_in_entry).collect()
 }
 
-/// The files in which a chart shows values for its users or its tests.
-fn example_files(chart: &Path) -> Vec<PathBuf> {
-    let folders =
-        ["", "examples", "example", "ci"].map(|folder| Path::new(".").join(chart).join(folder));
-    let entries = folders
-        .iter()
-        .filter_map(|folder| fs::read_dir(folder).ok())
-        .flatten()
-        .flatten()
-        .map(|entry| entry.path());
-    let is_example = |file: &PathBuf| {
-        let name = file.strip_prefix(&folders[0]).unwrap_or(file).to_string_lossy();
-        name.contains('/') && files::is_manifest_name(file)
-            || name.contains("values") && (name.contains("example") || name.contains("sample"))
+/// Parses one entry of a schema error. Helm has changed their form in 3.18:
+///
+/// * before: `auth: password is required`
+/// * since: `at '/auth': missing property 'password'`
+fn refused_in_entry(entry: &str) -> Vec<String> {
+    let Some((subject, reason)) = entry.split_once(": ") else { return Vec::new() };
+    let at = match subject.strip_prefix("at '") {
+        Some(quoted) => quoted.trim_end_matches('\'').to_owned(),
+        None if subject == "(root)" => String::new(),
+        None => pointer_of(subject),
     };
-    let mut all: Vec<PathBuf> = entries.filter(is_example).collect();
-    all.sort();
-    all
+
+    if let Some((key, _)) = reason.split_once(" is required") {
+        vec![pointer::join(&at, key)]
+    } else if reason.starts_with("missing propert") {
+        let quoted_keys = reason.split('\'').skip(1).step_by(2);
+        quoted_keys.map(|key| pointer::join(&at, key)).collect()
+    } else {
+        vec![at]
+    }
+}
+
+/// Reads the example values of a chart. An example that cannot be read gives no stand-in.
+fn read_examples(chart: &Chart, trust: &Trust) -> Vec<Value> {
+    let Some(folder) = chart.folder() else { return Vec::new() };
+    let mut examples = Vec::new();
+    for file in example_files(folder) {
+        if trust.is_inside(&file)
+            && let Ok(document) = values::read(&file, trust.root())
+        {
+            examples.push(document.json);
+        }
+    }
+    examples
+}
+
+/// Returns the files in which a chart shows values for its users or for its tests, sorted.
+fn example_files(chart: &Path) -> Vec<PathBuf> {
+    let chart = Path::new(".").join(chart);
+    let mut examples: Vec<PathBuf> = Vec::new();
+    for folder in ["", "examples", "example", "ci"] {
+        let Ok(entries) = fs::read_dir(chart.join(folder)) else { continue };
+        let paths = entries.flatten().map(|entry| entry.path());
+        examples.extend(paths.filter(|file| is_example(file, &chart)));
+    }
+    examples.sort();
+    examples
+}
+
+fn is_example(file: &Path, chart: &Path) -> bool {
+    let name = file.strip_prefix(chart).unwrap_or(file).to_string_lossy();
+    let is_in_example_folder = name.contains('/') && files::is_manifest_name(file);
+    let is_named_example =
+        name.contains("values") && (name.contains("example") || name.contains("sample"));
+    is_in_example_folder || is_named_example
 }
 
 #[cfg(test)]

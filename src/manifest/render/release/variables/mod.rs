@@ -1,5 +1,8 @@
-//! The variables of a Flux Kustomization's `postBuild`. A reference whose value is unknown stays in
-//! the objects as it is written.
+//! Substitutes the variables of a Flux Kustomization's `postBuild` in its objects.
+//!
+//! The values come from the Kustomization itself, and from ConfigMaps and Secrets, which may be
+//! encrypted or missing. A reference whose value is unknown stays in the objects as it is written,
+//! and is recorded in [`Unresolved`].
 
 mod expression;
 mod unresolved;
@@ -17,32 +20,36 @@ use crate::{
         redis::concern::is_password,
     },
 };
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 pub(in crate::manifest) use unresolved::Unresolved;
 
-/// It is valid base64 too, for the `data` of a Secret.
+/// Replaces a password whose value is unknown. It is valid base64 too, for the `data` of a Secret.
 const STAND_IN_PASSWORD: &str = "c3lzd2l6b3lzc3lz";
-const SWITCH: &str = "kustomize.toolkit.fluxcd.io/substitute";
+/// The label or annotation by which an object can turn substitution off.
+const SUBSTITUTE_SWITCH: &str = "kustomize.toolkit.fluxcd.io/substitute";
 
+/// The variables of one Flux Kustomization.
 #[derive(Clone, Debug, Default)]
 pub(in crate::manifest) struct Variables {
+    /// The value of each variable, or why it is unknown.
     values: BTreeMap<String, Result<String, Unknown>>,
-    /// A source cannot be read, and may have any other variable.
+    /// Set if a source cannot be read. Any variable that is not in `values` may be in that source.
     others: Option<Unknown>,
-    /// Flux fills in defaults even if there is no variable.
+    /// Whether Flux fills in defaults even if there is no variable.
     pub(super) is_always_used: bool,
     /// The hashes of the sources that other folders build. Nested Kustomizations may use them.
     pub(in crate::manifest) supplied: Vec<String>,
-    /// The Secrets that values are from.
+    /// The Secrets that values come from.
     pub(in crate::manifest) secrets: Vec<Value>,
 }
 
+/// Stands for a value that cannot be worked out from the files.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Unknown {
-    /// Why, and what to do.
+    /// Why the value is unknown, and what the user can do about it.
     reason: String,
-    /// Changes with the value, as far as the files show it.
+    /// A text that changes when the value does, as far as the files show it.
     version: String,
 }
 
@@ -53,11 +60,12 @@ impl Unknown {
 }
 
 impl Variables {
-    /// Flux then substitutes nothing, not even defaults.
+    /// Whether Flux substitutes nothing, not even defaults.
     pub(super) fn is_empty(&self) -> bool {
         self.values.is_empty() && self.others.is_none() && !self.is_always_used
     }
 
+    /// Returns the names of the variables whose value mentions Redis.
     pub(super) fn that_name_redis(&self) -> impl Iterator<Item = &str> {
         self.values
             .iter()
@@ -66,56 +74,65 @@ impl Variables {
     }
 
     pub(super) fn set(&mut self, name: &str, value: &Value) {
-        self.values.insert(name.into(), Ok(plain(value).replace('\n', "")));
+        self.values.insert(name.into(), Ok(as_text(value).replace('\n', "")));
     }
 
-    /// Adds the keys of a ConfigMap or Secret.
+    /// Adds the keys of a ConfigMap or Secret as variables.
     pub(super) fn add_source(&mut self, source: &Object) {
         let is_secret = source.kind() == "Secret";
         for (field, is_encoded) in [("/data", is_secret), ("/stringData", false)] {
             for (name, value) in map(&source.json, field) {
-                let decoded = if is_encoded {
-                    json::bytes(value).and_then(|bytes| String::from_utf8(bytes).ok())
-                } else {
-                    Some(plain(value))
-                };
-                if let Some(text) = decoded.filter(|text| !text.starts_with("ENC[")) {
+                if let Some(text) = readable_text(value, is_encoded) {
                     self.set(name, &text.into());
                 } else {
-                    let reason = format!(
-                        "it is encrypted in {} {}; supply a decrypted copy by --with FILE",
-                        source.kind(),
-                        source.name()
-                    );
-                    self.values
-                        .insert(name.clone(), Err(Unknown { reason, version: plain(value) }));
+                    self.set_encrypted(name, value, source);
                 }
             }
         }
-        self.secrets.extend(is_secret.then(|| source.json.clone()));
+
+        if is_secret {
+            self.secrets.push(source.json.clone());
+        }
+    }
+
+    fn set_encrypted(&mut self, name: &str, value: &Value, source: &Object) {
+        let reason = format!(
+            "it is encrypted in {} {}; supply a decrypted copy by --with FILE",
+            source.kind(),
+            source.name()
+        );
+        self.values.insert(name.to_owned(), Err(Unknown { reason, version: as_text(value) }));
     }
 
     pub(super) fn add_unreadable_source(&mut self, reason: String) {
         self.others = Some(Unknown::because(reason));
     }
 
-    fn lacks(&self, name: &str) -> bool {
+    /// Whether it is certain that no source has this variable.
+    fn is_unset(&self, name: &str) -> bool {
         self.others.is_none() && !self.values.contains_key(name)
     }
 
+    /// Returns the value of a variable, which is empty if the variable is unset.
     fn get(&self, name: &str) -> Result<&str, Unknown> {
-        match self
-            .values
-            .get(name)
-            .map_or(self.others.as_ref().map_or(Ok(""), Err), |value| value.as_deref())
-        {
-            // Any password does for a test. Many repositories give all variables of a Secret that
-            // prefix.
-            Err(_) if is_password(name.trim_start_matches("SECRET_")) => Ok(STAND_IN_PASSWORD),
-            value => value.map_err(Unknown::clone),
+        let unknown = match (self.values.get(name), &self.others) {
+            (Some(Ok(value)), _) => return Ok(value.as_str()),
+            (None, None) => return Ok(""),
+            (Some(Err(unknown)), _) | (None, Some(unknown)) => unknown,
+        };
+
+        // Any password does for a test. Many repositories give all variables of a Secret the prefix
+        // `SECRET_`.
+        if is_password(name.trim_start_matches("SECRET_")) {
+            Ok(STAND_IN_PASSWORD)
+        } else {
+            Err(unknown.clone())
         }
     }
 
+    /// Replaces the references to variables in an object. Those that stay, and the variables that
+    /// are unset, are added to `unresolved`.
+    ///
     /// # Errors
     /// The object's references exceed a limit.
     pub(in crate::manifest) fn substitute(
@@ -123,13 +140,10 @@ impl Variables {
         object: &mut Object,
         unresolved: &mut Unresolved,
     ) -> Result<(), Refused> {
-        if self.is_empty()
-            || ["labels", "annotations"]
-                .iter()
-                .any(|field| object.json["metadata"][field][SWITCH] == "disabled")
-        {
+        if self.is_empty() || disables_substitution(object) {
             return Ok(());
         }
+
         let mut substitution = Substitution {
             variables: self,
             guard: Guard::default(),
@@ -137,23 +151,51 @@ impl Variables {
             retyped: BTreeMap::new(),
             unset: Vec::new(),
         };
-        substitution.value(&mut object.json, "")?;
-        let Substitution { mut retyped, unset, .. } = substitution;
-        unset.into_iter().for_each(|(name, at)| {
-            _ = unresolved.unset.entry(name).or_insert_with(|| object.place_of(&at));
-        });
-        for refusal in if retyped.is_empty() { Vec::new() } else { object.refusals() } {
-            let Some(written) = retyped.remove(&refusal.pointer) else { continue };
-            let reason = "Flux drops the quotes around it, and the API server refuses the result; \
-                          put quotes into the variable's value";
-            let version = object.at(&refusal.pointer).map(plain).unwrap_or_default();
-            pointer::set(&mut object.json, &refusal.pointer, written.as_str().into());
-            unresolved.insert(&written, Unknown { reason: reason.into(), version });
+        substitution.replace_in_value(&mut object.json, "")?;
+        let Substitution { retyped, unset, .. } = substitution;
+
+        for UnsetVariableUse { name, at } in unset {
+            unresolved.unset.entry(name).or_insert_with(|| object.place_of(&at));
+        }
+        if !retyped.is_empty() {
+            restore_refused_fields(object, retyped, unresolved);
         }
         Ok(())
     }
 }
 
+fn disables_substitution(object: &Object) -> bool {
+    let metadata = &object.json["metadata"];
+    ["labels", "annotations"].iter().any(|field| metadata[field][SUBSTITUTE_SWITCH] == "disabled")
+}
+
+/// Puts the reference back into each field that the API server refuses because it is no longer a
+/// string, and records the reference as unresolved.
+fn restore_refused_fields(
+    object: &mut Object,
+    mut retyped: BTreeMap<String, String>,
+    unresolved: &mut Unresolved,
+) {
+    for refusal in object.refusals() {
+        let Some(written) = retyped.remove(&refusal.pointer) else { continue };
+        let reason = "Flux drops the quotes around it, and the API server refuses the result; put \
+                      quotes into the variable's value";
+        let version = object.at(&refusal.pointer).map(as_text).unwrap_or_default();
+
+        pointer::set(&mut object.json, &refusal.pointer, written.as_str().into());
+        unresolved.insert(&written, Unknown { reason: reason.into(), version });
+    }
+}
+
+/// Returns the text of an entry of a ConfigMap or Secret. `None` if it is encrypted or cannot be
+/// decoded.
+fn readable_text(value: &Value, is_encoded: bool) -> Option<String> {
+    let text =
+        if is_encoded { String::from_utf8(json::bytes(value)?).ok()? } else { as_text(value) };
+    if text.starts_with("ENC[") { None } else { Some(text) }
+}
+
+/// Whether a key or a string anywhere in a value has a `$`.
 fn has_dollar(value: &Value) -> bool {
     match value {
         Value::Array(items) => items.iter().any(has_dollar),
@@ -164,7 +206,8 @@ fn has_dollar(value: &Value) -> bool {
     }
 }
 
-fn plain(value: &Value) -> String {
+/// Returns a string without quotes, null as an empty text, and any other value as JSON.
+fn as_text(value: &Value) -> String {
     if value.is_string() || value.is_null() {
         text(value, "").to_owned()
     } else {
@@ -172,80 +215,105 @@ fn plain(value: &Value) -> String {
     }
 }
 
-/// The work on one object.
+/// Returns the value that YAML reads from a text without quotes. `None` if that is not valid YAML.
+fn parse_unquoted(text: &str) -> Option<Value> {
+    let document = yaml::embedded(&format!("key: {text}"))?;
+    document.get("key").cloned()
+}
+
+/// Whether a string can be written in YAML only with quotes or as a block.
+fn needs_quotes(text: &str) -> bool {
+    text.contains('\n') || parse_unquoted(text).is_none_or(|parsed| parsed != text)
+}
+
+/// The state of the substitution in one object.
 struct Substitution<'s> {
     variables: &'s Variables,
+    /// Limits the depth and the size of the expansions.
     guard: Guard,
     unresolved: &'s mut Unresolved,
-    /// The texts that became something else, as they were written, by their pointers.
+    /// The original text of each string that became another type, by its JSON pointer.
     retyped: BTreeMap<String, String>,
-    /// The variables without a value or a default, each with the pointer to its use.
-    unset: Vec<(String, String)>,
+    unset: Vec<UnsetVariableUse>,
+}
+
+/// A reference to a variable that has neither a value nor a default.
+struct UnsetVariableUse {
+    name: String,
+    /// The JSON pointer to the field with the reference.
+    at: String,
 }
 
 impl Substitution<'_> {
-    fn value(&mut self, value: &mut Value, at: &str) -> Result<(), Refused> {
+    fn replace_in_value(&mut self, value: &mut Value, at: &str) -> Result<(), Refused> {
+        if !has_dollar(value) {
+            return Ok(());
+        }
+
         match value {
-            _ if !has_dollar(value) => {}
-            Value::String(written) => *value = self.scalar(written, at)?,
-            Value::Array(items) => {
-                for (index, item) in
-                    items.iter_mut().enumerate().filter(|(_, item)| !item.is_null())
-                {
-                    self.value(item, &pointer::item(at, index))?;
-                    // The API server reads a null among texts as an empty one.
-                    if item.is_null() {
-                        *item = "".into();
-                    }
-                }
-            }
-            Value::Object(fields) => {
-                for (key, mut field) in std::mem::take(fields) {
-                    let key = if key.contains('$') {
-                        self.text(&key, &pointer::join(at, &key))?
-                    } else {
-                        key
-                    };
-                    self.value(&mut field, &pointer::join(at, &key))?;
-                    fields.insert(key, field);
-                }
-            }
+            Value::String(written) => *value = self.replace_in_scalar(written, at)?,
+            Value::Array(items) => self.replace_in_list(items, at)?,
+            Value::Object(fields) => self.replace_in_map(fields, at)?,
             _ => {}
         }
         Ok(())
     }
 
-    /// Flux substitutes in YAML that it has written with only the quotes that are needed, and
-    /// parses the result.
-    fn scalar(&mut self, written: &str, at: &str) -> Result<Value, Refused> {
-        let unquoted = |text: &str| {
-            yaml::embedded(&format!("key: {text}"))
-                .and_then(|document| document.get("key").cloned())
-        };
-        let text = self.text(written, at)?;
-        if text == written
-            || written.contains('\n')
-            || unquoted(written).is_none_or(|same| same != written)
-        {
-            return Ok(text.into());
+    fn replace_in_list(&mut self, items: &mut [Value], at: &str) -> Result<(), Refused> {
+        for (index, item) in items.iter_mut().enumerate() {
+            if item.is_null() {
+                continue;
+            }
+            self.replace_in_value(item, &pointer::item(at, index))?;
+            // The API server reads a null among strings as an empty string.
+            if item.is_null() {
+                *item = "".into();
+            }
         }
-        let value = unquoted(&text).unwrap_or_else(|| {
+        Ok(())
+    }
+
+    fn replace_in_map(&mut self, fields: &mut Map<String, Value>, at: &str) -> Result<(), Refused> {
+        for (mut key, mut field) in std::mem::take(fields) {
+            if key.contains('$') {
+                key = self.expand(&key, &pointer::join(at, &key))?;
+            }
+            self.replace_in_value(&mut field, &pointer::join(at, &key))?;
+            fields.insert(key, field);
+        }
+        Ok(())
+    }
+
+    /// Returns the value that a string becomes, which may have another type.
+    ///
+    /// Flux writes the object as YAML with only the quotes that are needed, substitutes in that
+    /// text, and parses the result.
+    fn replace_in_scalar(&mut self, written: &str, at: &str) -> Result<Value, Refused> {
+        let expanded = self.expand(written, at)?;
+        if expanded == written || needs_quotes(written) {
+            return Ok(expanded.into());
+        }
+
+        let Some(value) = parse_unquoted(&expanded) else {
             let reason = "with its value the object is no valid YAML; put quotes into the \
-                          variable's value"
-                .into();
-            self.unresolved.insert(written, Unknown { reason, version: text.clone() });
-            written.into()
-        });
-        self.retyped.extend((!value.is_string()).then(|| (at.to_owned(), written.to_owned())));
+                          variable's value";
+            self.unresolved.insert(written, Unknown { reason: reason.into(), version: expanded });
+            return Ok(written.into());
+        };
+        if !value.is_string() {
+            self.retyped.insert(at.to_owned(), written.to_owned());
+        }
         Ok(value)
     }
 
-    fn text(&mut self, written: &str, at: &str) -> Result<String, Refused> {
+    fn expand(&mut self, written: &str, at: &str) -> Result<String, Refused> {
         let mut unset = Vec::new();
-        let text =
+        let expanded =
             expression::expand(written, self.variables, &self.guard, self.unresolved, &mut unset)?;
-        self.unset.extend(unset.into_iter().map(|name| (name, at.to_owned())));
-        Ok(text)
+        for name in unset {
+            self.unset.push(UnsetVariableUse { name, at: at.to_owned() });
+        }
+        Ok(expanded)
     }
 }
 

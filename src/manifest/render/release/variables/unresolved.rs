@@ -1,26 +1,51 @@
-//! Keeps a Redis from being tested with a reference to a Flux variable in the place of its value.
+//! Keeps a Redis from being tested with a reference to a Flux variable in place of its value.
+//!
+//! The references that could not be substituted are collected here. A server that depends on one
+//! gets an obstacle, which is the reason why it cannot run.
 
-use super::Unknown;
+use super::{Unknown, expression::split_name};
 use crate::{
     base::products::mentions_redis,
     manifest::{
-        Index, ManifestSet, Object, Place, Roles,
+        Index, ManifestSet, Object, ObjectKey, Place, Roles,
         object::{json, pointer},
     },
 };
-use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
 
 /// The annotation that changes with the unknown values of a workload.
-const VERSION: &str = "/metadata/annotations/redis-conformance.io~1unknown-values";
+const VERSION_ANNOTATION: &str = "/metadata/annotations/redis-conformance.io~1unknown-values";
 
+/// The Flux variables of a manifest set that did not get a value.
 #[derive(Debug, Default)]
 pub(in crate::manifest) struct Unresolved {
-    /// The references that stayed in the objects.
+    /// The references that stayed in the objects, as they are written.
     references: BTreeMap<String, Unknown>,
     /// The variables that became empty, each with its first use.
     pub(in crate::manifest) unset: BTreeMap<String, Place>,
+}
+
+/// The reason why a workload cannot run with its unresolved references.
+struct VariableObstacle {
+    place: Place,
+    reason: String,
+    /// A hash that changes with the unknown values.
+    version: String,
+}
+
+/// One occurrence of an unresolved reference.
+struct ReferenceUse<'u> {
+    place: Place,
+    reference: &'u str,
+    unknown: &'u Unknown,
+}
+
+/// A string somewhere in an object.
+struct StringField<'o> {
+    object: &'o Object,
+    at: String,
+    text: &'o str,
 }
 
 impl Unresolved {
@@ -33,83 +58,125 @@ impl Unresolved {
         self.unset.append(&mut other.unset);
     }
 
-    /// Gives an obstacle to each server whose workload, configuration or claim has such a
+    /// Gives an obstacle to each server whose workload, configuration or claim has an unresolved
     /// reference.
     pub(in crate::manifest) fn mark(&self, set: &mut ManifestSet) {
         if self.references.is_empty() {
             return;
         }
-        let index = Index::of(set);
-        let obstacle = |workload: &Object| {
-            let found = self.used_by(workload, &index);
-            let (place, reference, unknown) = found.first()?;
-            // A default may be a password.
-            let name = reference
-                .split("${")
-                .nth(1)?
-                .split(|c: char| !c.is_alphanumeric() && c != '_')
-                .next()?;
-            let version = Sha256::digest(
-                found.iter().map(|(.., unknown)| unknown.version.as_str()).collect::<String>(),
-            );
-            let reason =
-                format!("the Flux variable {name} cannot be substituted: {}", unknown.reason);
-            Some((workload.key(), (place.clone(), reason, format!("{version:x}"))))
-        };
-        let mut obstacles: BTreeMap<_, _> = Roles::of_index(&index)
-            .servers()
-            .filter_map(|one| obstacle(index.get(&one.id.workload)?))
-            .collect();
+
+        let mut obstacles = self.obstacles_by_workload(set);
         for object in &mut set.objects {
-            if let Some((place, reason, version)) = obstacles.remove(&object.key()) {
-                object.set_obstacle(place, reason);
-                pointer::set(&mut object.json, VERSION, version.into());
+            if let Some(obstacle) = obstacles.remove(&object.key()) {
+                object.set_obstacle(obstacle.place, obstacle.reason);
+                pointer::set(&mut object.json, VERSION_ANNOTATION, obstacle.version.into());
             }
         }
     }
 
-    fn used_by(&self, workload: &Object, index: &Index<'_>) -> Vec<(Place, &str, &Unknown)> {
-        let mut names = Vec::new();
-        json::every_text(&workload.json["spec"], &mut names);
-        let kinds = ["ConfigMap", "Secret", "PersistentVolumeClaim"];
-        let named = names
-            .iter()
-            .flat_map(|name| kinds.map(|kind| index.named(kind, workload.namespace(), name)))
-            .flatten();
-        let all: Vec<_> = [workload].into_iter().chain(named).flat_map(texts).collect();
-        // A variable such as `TZ` decides nothing unless a command or script reads it.
-        let is_read = |name: &str| {
-            mentions_redis(name)
-                || all.iter().any(|(_, at, text)| !at.contains("/env/") && text.contains(name))
-        };
-        let decides = |object: &Object, at: &str| {
-            let entry = at.strip_suffix("/value").filter(|entry| entry.contains("/env/"));
-            entry.and_then(|entry| object.str_at(&format!("{entry}/name"))).is_none_or(is_read)
-        };
-        let deciding =
-            all.iter().filter(|(object, at, text)| text.contains("${") && decides(object, at));
-        let found = deciding.flat_map(|(object, at, text)| {
-            let within = self.references.iter().filter(|(reference, _)| text.contains(*reference));
-            within.map(|(reference, unknown)| (object.place_of(at), reference.as_str(), unknown))
-        });
-        found.collect()
+    fn obstacles_by_workload(&self, set: &ManifestSet) -> BTreeMap<ObjectKey, VariableObstacle> {
+        let index = Index::of(set);
+        let roles = Roles::of_index(&index);
+
+        let mut obstacles = BTreeMap::new();
+        for server in roles.servers() {
+            if let Some(workload) = index.get(&server.id.workload)
+                && let Some(obstacle) = self.obstacle(workload, &index)
+            {
+                obstacles.insert(workload.key(), obstacle);
+            }
+        }
+        obstacles
+    }
+
+    /// `None` if the workload depends on no unresolved reference.
+    fn obstacle(&self, workload: &Object, index: &Index<'_>) -> Option<VariableObstacle> {
+        let uses = self.uses_by(workload, index);
+        let first = uses.first()?;
+
+        // Only the name is shown, because a default may be a password.
+        let (name, _) = split_name(first.reference.split("${").nth(1)?);
+        let reason =
+            format!("the Flux variable {name} cannot be substituted: {}", first.unknown.reason);
+
+        let versions: String = uses.iter().map(|used| used.unknown.version.as_str()).collect();
+        let version = format!("{:x}", Sha256::digest(versions));
+        Some(VariableObstacle { place: first.place.clone(), reason, version })
+    }
+
+    /// Returns the unresolved references that matter to a workload, in itself and in the objects
+    /// that it names.
+    fn uses_by(&self, workload: &Object, index: &Index<'_>) -> Vec<ReferenceUse<'_>> {
+        let mut fields = string_fields(workload);
+        for object in objects_named_by(workload, index) {
+            fields.extend(string_fields(object));
+        }
+
+        let mut uses = Vec::new();
+        for field in &fields {
+            if !field.text.contains("${") || is_unread_variable(field, &fields) {
+                continue;
+            }
+            for (reference, unknown) in &self.references {
+                if field.text.contains(reference.as_str()) {
+                    let place = field.object.place_of(&field.at);
+                    uses.push(ReferenceUse { place, reference, unknown });
+                }
+            }
+        }
+        uses
     }
 }
 
-/// The texts of an object with their pointers, except annotations.
-fn texts(object: &Object) -> Vec<(&Object, String, &str)> {
-    let (mut open, mut found): (Vec<(String, &Value)>, _) =
-        (vec![(String::new(), &object.json)], Vec::new());
-    while let Some((at, value)) = open.pop() {
-        let fields = json::map(value, "").iter().filter(|(key, _)| *key != "annotations");
-        open.extend(fields.map(|(key, value)| (pointer::join(&at, key), value)));
-        open.extend(
-            json::list(value, "")
-                .iter()
-                .enumerate()
-                .map(|(index, item)| (pointer::item(&at, index), item)),
-        );
-        found.extend(value.as_str().map(|text| (object, at, text)));
+/// Returns the ConfigMaps, Secrets and claims whose name is anywhere in the spec of a workload.
+fn objects_named_by<'s>(workload: &Object, index: &Index<'s>) -> Vec<&'s Object> {
+    let mut names = Vec::new();
+    json::every_text(&workload.json["spec"], &mut names);
+
+    let mut objects = Vec::new();
+    for name in names {
+        for kind in ["ConfigMap", "Secret", "PersistentVolumeClaim"] {
+            if let Some(object) = index.named(kind, workload.namespace(), name) {
+                objects.push(object);
+            }
+        }
     }
-    found
+    objects
+}
+
+/// Whether a field is the value of an environment variable that nothing reads. A variable such as
+/// `TZ` decides nothing unless a command or a script has its name.
+fn is_unread_variable(field: &StringField<'_>, all_fields: &[StringField<'_>]) -> bool {
+    let Some(name) = field.variable_name() else { return false };
+    let is_read = mentions_redis(name)
+        || all_fields.iter().any(|other| !other.at.contains("/env/") && other.text.contains(name));
+    !is_read
+}
+
+impl StringField<'_> {
+    /// Returns the name of the environment variable whose value this field is, if it is one.
+    fn variable_name(&self) -> Option<&str> {
+        let entry = self.at.strip_suffix("/value").filter(|entry| entry.contains("/env/"))?;
+        self.object.str_at(&format!("{entry}/name"))
+    }
+}
+
+/// Returns all strings of an object, except those in annotations.
+fn string_fields(object: &Object) -> Vec<StringField<'_>> {
+    let mut fields = Vec::new();
+    let mut pending = vec![(String::new(), &object.json)];
+    while let Some((at, value)) = pending.pop() {
+        for (key, child) in json::map(value, "") {
+            if key != "annotations" {
+                pending.push((pointer::join(&at, key), child));
+            }
+        }
+        for (index, item) in json::list(value, "").iter().enumerate() {
+            pending.push((pointer::item(&at, index), item));
+        }
+        if let Some(text) = value.as_str() {
+            fields.push(StringField { object, at, text });
+        }
+    }
+    fields
 }

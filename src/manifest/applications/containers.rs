@@ -1,0 +1,278 @@
+//! Reads the containers of a set, and collects their connections to Redis, their passwords and the
+//! hints at what they use Redis for.
+
+use super::{
+    Applications, Connection, FaultKind,
+    client::{Client, Evidence},
+    destination::{Network, REDIS_PORT, SENTINEL_PORT},
+};
+use crate::{
+    base::products,
+    manifest::{
+        Container, Index, ObjectKey, Roles, Source,
+        redis::roles::{
+            Command, Proxy, Script,
+            clients::{
+                configured::{self, Configured},
+                settings::Setting,
+            },
+        },
+    },
+};
+use std::collections::{BTreeSet, HashSet};
+
+/// An address of a container, with the connection that it gives.
+struct ResolvedAddress<'a> {
+    configured: &'a Configured<'a>,
+    connection: Connection,
+}
+
+/// An address through which a container may write.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct WriteAddress {
+    redis: Vec<ObjectKey>,
+    hosts: Vec<(String, u16)>,
+}
+
+impl Applications {
+    /// Returns the connections of all containers that are not part of a Redis deployment. Also
+    /// records the workloads that only use Redis.
+    pub(super) fn read_workloads(
+        &mut self,
+        network: &Network<'_>,
+        roles: &Roles,
+        proxies: &[Proxy],
+    ) -> Vec<Connection> {
+        let set = network.set;
+        let redis_parts: HashSet<_> = roles
+            .servers()
+            .map(|server| &server.id)
+            .chain(proxies.iter().map(|proxy| &proxy.id))
+            .chain(roles.exporters.iter().map(|exporter| &exporter.id))
+            .map(|id| (&id.workload, &id.pointer))
+            .collect();
+
+        let mut connections = Vec::new();
+        let mut doubtful_containers = Vec::new();
+        for workload in set.all.workloads() {
+            let key = workload.object.key();
+            let mut only_uses_redis = key.kind != "Job";
+
+            for container in workload.containers().filter(|container| !container.init) {
+                if redis_parts.contains(&(&key, &container.pointer)) {
+                    only_uses_redis = false;
+                    continue;
+                }
+                if may_set_redis_up(set, &container) {
+                    only_uses_redis = false;
+                }
+
+                let client = Client::of(set, &container);
+                let has_bundle = client.settings.iter().any(Setting::is_bundled);
+                if has_bundle && client.evidence(network) == Evidence::Nothing {
+                    doubtful_containers.push(container.clone());
+                } else {
+                    connections.extend(self.read(network, &client));
+                }
+            }
+
+            if only_uses_redis {
+                self.users.insert(key);
+            }
+        }
+
+        // Reports name the first client of a connection, so the doubtful clients come last.
+        for container in &doubtful_containers {
+            connections.extend(self.read(network, &Client::of(set, container)));
+        }
+        connections
+    }
+
+    /// Returns the connections of one container, and records its passwords and its hints at a use.
+    pub(super) fn read(&mut self, network: &Network<'_>, client: &Client<'_>) -> Vec<Connection> {
+        let (switched_off, addresses): (Vec<_>, Vec<_>) = configured::all(&client.settings)
+            .into_iter()
+            .partition(|address| address.switched_off_by.is_some());
+
+        let mut connections: Vec<Connection> = Vec::new();
+        connections.extend(
+            switched_off
+                .iter()
+                .find_map(|address| Connection::switched_off(network, client, address)),
+        );
+        connections.extend(self.read_addresses(network, client, &addresses));
+        connections.extend(connections_without_value(client));
+
+        let has_no_address = connections.iter().all(|connection| connection.address.is_empty());
+        if has_no_address && let Some((redis, purpose)) = client.implied_queue(network) {
+            self.hints.entry(redis).or_default().push(vec![purpose]);
+        }
+
+        if !connections.is_empty() && only_forms_cluster(network.set, client.container) {
+            for connection in &mut connections {
+                connection.is_of_setup = true;
+            }
+        }
+        connections
+    }
+
+    /// Returns the connections of a container's addresses. Each is judged in view of the others.
+    fn read_addresses(
+        &mut self,
+        network: &Network<'_>,
+        client: &Client<'_>,
+        addresses: &[Configured<'_>],
+    ) -> Vec<Connection> {
+        let resolved = resolve_addresses(network, client, addresses);
+        let write_addresses = write_addresses(&resolved);
+        let working_stems: Vec<&[String]> = resolved
+            .iter()
+            .filter(|address| address.connection.fault.is_none())
+            .map(|address| address.configured.stem)
+            .collect();
+
+        let mut connections = Vec::new();
+        for ResolvedAddress { configured, mut connection } in resolved {
+            self.record_passwords(configured);
+
+            let object = client.container.workload.object;
+            if object.lacks_part_of(&configured.setting.name) && connection.fault.is_some() {
+                connection.fault = None;
+                connection.dial = None;
+                connection.unknown = Some("a variable in its value is not set".into());
+            }
+
+            // With two addresses of one Redis, either may be for reading.
+            if count_write_addresses(&write_addresses, &connection.redis) > 1 {
+                assume_read_only(&mut connection);
+            }
+
+            let has_working_variant = working_stems.contains(&configured.stem);
+            let may_be_overridden = configured.setting.is_in_file && client.has_hidden_settings;
+            if connection.fault.is_some() && (has_working_variant || may_be_overridden) {
+                connection.sources.host = Source::inferred("no other setting overrides this one");
+            }
+
+            if !client.container.image().is_official() {
+                let purposes = client.uses(network, configured, addresses);
+                if !purposes.is_empty() || !configured.only_mentions_a_cache() {
+                    for redis in &connection.redis {
+                        self.hints.entry(redis.clone()).or_default().push(purposes.clone());
+                    }
+                }
+            }
+            connections.push(connection);
+        }
+        connections
+    }
+
+    /// Remembers the passwords of an address, so that reports can redact them.
+    fn record_passwords(&mut self, configured: &Configured<'_>) {
+        let settings = [configured.password, configured.sentinel_password].into_iter().flatten();
+        let in_settings = settings.filter_map(|setting| setting.value.as_ref());
+        for password in in_settings.chain(&configured.address.password) {
+            if !password.starts_with('$') {
+                self.passwords.insert(password.clone());
+            }
+        }
+    }
+}
+
+/// Resolves the addresses of a container, and drops those that it probably does not use.
+fn resolve_addresses<'a>(
+    network: &Network<'_>,
+    client: &Client<'_>,
+    addresses: &'a [Configured<'a>],
+) -> Vec<ResolvedAddress<'a>> {
+    let mut resolved = Vec::new();
+    for configured in addresses {
+        if let Some(connection) = Connection::of(network, client, configured) {
+            resolved.push(ResolvedAddress { configured, connection });
+        }
+    }
+
+    // A file may have defaults that a variable overrides, and settings for other environments.
+    let is_in_file = |address: &ResolvedAddress<'_>| address.configured.setting.is_in_file;
+    let has_variable = !resolved.iter().all(is_in_file);
+    let has_working_address = resolved.iter().any(|address| address.connection.fault.is_none());
+    if has_variable || has_working_address {
+        resolved.retain(|address| !is_in_file(address) || address.connection.fault.is_none());
+    }
+    resolved
+}
+
+fn write_addresses(resolved: &[ResolvedAddress<'_>]) -> BTreeSet<WriteAddress> {
+    let mut addresses = BTreeSet::new();
+    for ResolvedAddress { connection, .. } in resolved {
+        if let Some(dial) = &connection.dial
+            && dial.writes
+        {
+            let redis = connection.redis.clone();
+            addresses.insert(WriteAddress { redis, hosts: dial.hosts.clone() });
+        }
+    }
+    addresses
+}
+
+/// Counts the addresses that lead to one of these Redis workloads.
+fn count_write_addresses(addresses: &BTreeSet<WriteAddress>, redis: &[ObjectKey]) -> usize {
+    addresses.iter().filter(|address| address.redis.iter().any(|key| redis.contains(key))).count()
+}
+
+fn assume_read_only(connection: &mut Connection) {
+    if let Some(dial) = &mut connection.dial {
+        dial.writes = false;
+    }
+    if connection.has_fault(FaultKind::Replica) {
+        connection.fault = None;
+    }
+}
+
+/// Returns a connection for each setting that is named like a Redis address, and whose value is not
+/// in the manifests.
+fn connections_without_value(client: &Client<'_>) -> Vec<Connection> {
+    let mut connections = Vec::new();
+    for setting in &client.settings {
+        if setting.value.is_none() && configured::names_a_redis(setting) {
+            connections.push(Connection {
+                unknown: Some("no file holds its value".into()),
+                ..Connection::new(&client.container.workload, setting, String::new())
+            });
+        }
+    }
+    connections
+}
+
+/// Whether a container has the tools to configure Redis or to label its pods, or may be a server
+/// itself.
+fn may_set_redis_up(set: &Index<'_>, container: &Container<'_>) -> bool {
+    let json = container.json;
+    let mut text = format!("{}{}{}", json["image"], json["command"], json["args"]);
+    for file in set.mounted_files(container) {
+        if file.content.starts_with("#!") {
+            text.push_str(&file.content);
+        }
+    }
+
+    let has_tools = products::mentions_redis_with(&text, "-cli")
+        || ["kubectl", "operator"].iter().any(|word| text.contains(word));
+    let may_be_server = container.image().family().is_some()
+        || container.ports().iter().any(|port| [REDIS_PORT, SENTINEL_PORT].contains(port));
+    has_tools || may_be_server
+}
+
+/// Whether a container with a Redis image creates a Redis Cluster, and sends no command about data.
+fn only_forms_cluster(set: &Index<'_>, container: &Container<'_>) -> bool {
+    if container.image().family().is_none() {
+        return false;
+    }
+
+    let mut commands = Script::all_commands(set, container);
+    commands.retain(Command::is_redis_cli);
+    commands.iter().any(Command::creates_cluster) && commands.iter().all(leaves_data_alone)
+}
+
+fn leaves_data_alone(command: &Command) -> bool {
+    let has_any = |words: &[&str]| words.iter().any(|word| command.has_argument(word));
+    has_any(&["--cluster", "cluster", "ping"]) && !has_any(&["call", "import"])
+}

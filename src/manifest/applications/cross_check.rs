@@ -1,0 +1,184 @@
+//! Compares the connections of all clients with each other.
+//!
+//! A connection that looks broken by itself may be harmless. For example, a workload may get
+//! `REDIS_URL` from a shared env file and never use it. The other clients show how certain each
+//! fault is.
+
+use super::{
+    Connection, FaultKind,
+    client::Evidence,
+    destination::{NOT_ELSEWHERE, Network},
+};
+use crate::manifest::{ObjectKey, Place, Source, redis::roles::Redis};
+use std::collections::{HashMap, HashSet};
+
+/// The assumption behind a fault in a setting that other workloads have too.
+const USES_SHARED_SETTING: &str = "it uses this setting, which it shares with other workloads";
+
+/// One setting of one env file, ConfigMap or Secret.
+#[derive(PartialEq, Eq, Hash)]
+struct BundledName {
+    bundle: String,
+    setting: String,
+}
+
+/// The programs that get one setting from one bundle.
+#[derive(Default)]
+struct SettingSharers {
+    all: HashSet<String>,
+    /// The programs whose connection by this setting works.
+    working: HashSet<String>,
+    /// The programs for which something else shows that they use Redis.
+    evident: HashSet<String>,
+}
+
+/// Marks the connections that may exist only because of a shared env file. Such a file shows that
+/// one of its workloads uses Redis, and not that each does.
+pub(super) fn weigh_bundled_settings(connections: &mut [Connection]) {
+    let sharers = sharers_by_setting(connections);
+    for connection in connections {
+        let groups: Vec<&SettingSharers> =
+            bundled_names(connection).iter().filter_map(|name| sharers.get(name)).collect();
+        weigh_bundled_connection(connection, &groups);
+    }
+}
+
+/// Returns the connection's setting once for each bundle that holds it.
+fn bundled_names(connection: &Connection) -> Vec<BundledName> {
+    let Some(bundled) = &connection.bundled else { return Vec::new() };
+    bundled
+        .bundles
+        .iter()
+        .map(|bundle| BundledName { bundle: bundle.clone(), setting: connection.setting.clone() })
+        .collect()
+}
+
+fn sharers_by_setting(connections: &[Connection]) -> HashMap<BundledName, SettingSharers> {
+    let mut by_setting: HashMap<BundledName, SettingSharers> = HashMap::new();
+    for connection in connections {
+        let Some(bundled) = &connection.bundled else { continue };
+        for name in bundled_names(connection) {
+            let sharers = by_setting.entry(name).or_default();
+            sharers.all.insert(bundled.program.clone());
+            if works(connection) {
+                sharers.working.insert(bundled.program.clone());
+            }
+            if bundled.evidence > Evidence::Nothing {
+                sharers.evident.insert(bundled.program.clone());
+            }
+        }
+    }
+    by_setting
+}
+
+/// Compares one connection with the `groups` of programs that share its setting.
+fn weigh_bundled_connection(connection: &mut Connection, groups: &[&SettingSharers]) {
+    let Some(bundled) = &connection.bundled else { return };
+    if bundled.evidence == Evidence::Written {
+        return;
+    }
+
+    let is_shared = groups.iter().any(|group| group.all.len() > 1);
+    let is_evident = groups.iter().any(|group| group.evident.contains(&bundled.program));
+    let is_working = groups.iter().any(|group| group.working.contains(&bundled.program));
+    if is_shared && !is_evident {
+        connection.doubtful.extend(connection.clients.iter().cloned());
+    }
+
+    let has_evident_user = groups.iter().any(|group| !group.evident.is_empty());
+    let has_working_user = groups.iter().any(|group| !group.working.is_empty());
+    let has_known_user = has_evident_user || has_working_user;
+    let is_meant_for_another = has_known_user && !is_evident && !is_working;
+
+    let has_fault = connection.fault.is_some();
+    connection.is_assumed = has_fault && is_meant_for_another;
+    if has_fault && (is_meant_for_another || has_working_user) {
+        connection.sources.host = Source::inferred(USES_SHARED_SETTING);
+    }
+}
+
+/// Adjusts the certainty of each connection's fault by what the other clients do.
+pub(super) fn weigh_against_other_clients(
+    network: &Network<'_>,
+    connections: &mut Vec<Connection>,
+) {
+    let reached: HashSet<ObjectKey> = connections
+        .iter()
+        .filter(|connection| connection.dial.is_some())
+        .flat_map(|connection| connection.redis.clone())
+        .collect();
+
+    // A client that switches Redis off matters only if that Redis has no other client.
+    connections.retain(|connection| {
+        let has_other_client = connection.redis.iter().any(|redis| reached.contains(redis));
+        !(connection.has_fault(FaultKind::SwitchedOff) && has_other_client)
+    });
+
+    let working_settings: HashSet<_> =
+        connections.iter().filter(|connection| works(connection)).map(setting_identity).collect();
+    for connection in connections {
+        if connection.fault.is_some() && working_settings.contains(&setting_identity(connection)) {
+            connection.sources.host = Source::inferred(USES_SHARED_SETTING);
+        }
+        if connection.has_fault(FaultKind::Host) {
+            choose_intended_redis(network, connection, &reached);
+        }
+    }
+}
+
+fn works(connection: &Connection) -> bool {
+    connection.dial.is_some() && connection.fault.is_none()
+}
+
+/// Returns the name and the location of a connection's setting. Workloads that share the setting
+/// have the same result.
+fn setting_identity(connection: &Connection) -> (String, Place) {
+    (connection.setting.clone(), connection.place.clone())
+}
+
+/// Narrows a connection with a wrong host down to one Redis. A Redis that no client reaches is
+/// probably the intended one, and makes the fault certain.
+fn choose_intended_redis(
+    network: &Network<'_>,
+    connection: &mut Connection,
+    reached: &HashSet<ObjectKey>,
+) {
+    let intended = connection
+        .redis
+        .iter()
+        .flat_map(|key| network.redis_behind(key))
+        .find(|redis| lacks_its_client(network, redis, &connection.address, reached));
+    let Some(intended) = intended else {
+        connection.redis.truncate(1);
+        return;
+    };
+
+    if let Some(fault) = &mut connection.fault
+        && fault.source == Source::inferred(NOT_ELSEWHERE)
+    {
+        fault.source = Source::Written;
+    }
+    connection.redis = vec![intended.server.id.workload.clone()];
+}
+
+/// Whether a Redis should have a client and has none, so that the wrong `address` may mean it.
+fn lacks_its_client(
+    network: &Network<'_>,
+    redis: &Redis,
+    address: &str,
+    reached: &HashSet<ObjectKey>,
+) -> bool {
+    let workload = &redis.server.id.workload;
+    if reached.contains(workload) {
+        return false;
+    }
+
+    // A Redis without a Service may have its Service in other files.
+    let service_name = address.split(['.', ':']).next().unwrap_or_default();
+    let has_service = !redis.server.services.is_empty()
+        || network.set.named("Service", &workload.namespace, service_name).is_some();
+
+    // A replica has no clients of its own, but a workload with several pods may include the master.
+    let may_include_master = redis.server.replicas > Some(1) && reached.is_empty();
+    has_service && (!redis.replicates || may_include_master)
+}
