@@ -1,5 +1,5 @@
-//! What the events at a limit measure: `power-cut`, `memory-full`, `disk-full` and
-//! `restart-at-capacity`.
+//! The measurements of the events that take Redis to a limit: `power-cut`, `memory-full`,
+//! `disk-full` and `restart-at-capacity`.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,10 +16,11 @@ pub struct Capacity {
     pub memory_limit_bytes: Option<u64>,
     /// The memory that the data set took in Redis.
     pub data_bytes: u64,
-    /// If only a sample fitted the budget: the full size, to which peaks and CPU times are scaled.
+    /// The size of the full data set, if only a sample of it fitted the budget. Peaks and CPU times
+    /// are scaled to this size.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub predicted_for_bytes: Option<u64>,
-    /// What Redis did when its memory or its volume was full.
+    /// How Redis behaved when its memory or its volume was full.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub when_full: Option<WhenFull>,
     /// The error that clients got then.
@@ -57,7 +58,7 @@ pub struct Capacity {
     /// The container's probes while Redis was loading, or while its volume was full.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub probes: Vec<Probe>,
-    /// What a power cut dropped because it was not synced.
+    /// The bytes that a power cut dropped because they were not synced to disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub dropped_bytes: Option<u64>,
     /// The longest sync before the power cut.
@@ -65,7 +66,7 @@ pub struct Capacity {
     pub slowest_sync_ms: Option<u64>,
 }
 
-/// What Redis does at a limit.
+/// How Redis behaves when its memory or its volume is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -87,9 +88,10 @@ pub enum WhenFull {
 pub struct Probe {
     /// `startup`, `liveness` or `readiness`.
     pub kind: String,
-    /// `None` if it could not be run in that state.
+    /// Whether the probe passed while Redis was loading or its volume was full. `None` if the probe
+    /// could not be run then.
     pub passes: Option<bool>,
-    /// How long it may fail after a start before the kubelet acts.
+    /// How long the probe may fail after a start before the kubelet acts.
     pub allows_ms: u64,
 }
 
@@ -102,8 +104,8 @@ impl Capacity {
         self.probes.iter().find(|probe| probe.kind == kind)
     }
 
-    /// The probe that may restart a Redis that is loading. A startup probe that has not passed
-    /// keeps the liveness probe off.
+    /// Returns the probe that may restart Redis while it is loading. The startup probe comes first,
+    /// because the liveness probe does not run until the startup probe has passed.
     pub(crate) fn probe_against_loading(&self) -> Option<&Probe> {
         ["startup", "liveness"]
             .into_iter()
@@ -111,28 +113,31 @@ impl Capacity {
             .find(|probe| probe.passes != Some(true))
     }
 
-    /// The size of the data set that the results are about.
+    /// Returns the size of the data set that the results apply to.
     pub(crate) fn full_bytes(&self) -> u64 {
         self.predicted_for_bytes.unwrap_or(self.data_bytes)
     }
 
-    /// Scales what was measured with `data_bytes` to the full size.
+    /// Scales a value that was measured with `data_bytes` of data to the full size.
     pub(super) fn at_full_size(&self, measured: u64) -> u64 {
         self.predicted_for_bytes.map_or(measured, |full| scale(measured, full, self.data_bytes))
     }
 }
 
-/// `value × to / from`.
+/// Returns `value × to / from`, saturating at `u64::MAX`. A `from` of 0 counts as 1.
 pub(super) fn scale(value: u64, to: u64, from: u64) -> u64 {
-    u64::try_from(u128::from(value) * u128::from(to) / u128::from(from.max(1))).unwrap_or(u64::MAX)
+    let scaled = u128::from(value) * u128::from(to) / u128::from(from.max(1));
+    u64::try_from(scaled).unwrap_or(u64::MAX)
 }
 
-/// `128 MiB`, `1.8 GiB`.
+/// Formats a size, as in `128 MiB` or `1.8 GiB`.
 pub(crate) fn size(bytes: u64) -> String {
     bytesize::ByteSize::b(bytes).display().iec().to_string().replace(".0 ", " ")
 }
 
-/// `4 s`, `0.3 s`.
+/// Formats a duration, as in `4 s` or `0.3 s`.
 pub(crate) fn time(milliseconds: u64) -> String {
-    format!("{}.{} s", milliseconds / 1000, milliseconds % 1000 / 100).replace(".0 ", " ")
+    let seconds = milliseconds / 1000;
+    let tenths = milliseconds % 1000 / 100;
+    format!("{seconds}.{tenths} s").replace(".0 ", " ")
 }

@@ -1,7 +1,13 @@
-//! Decides from successive views how long a deployment may still take to become healthy, and names
-//! what is awaited.
+//! Decides how much longer to wait for a deployment to become healthy, and describes the wait.
+//!
+//! There is no fixed timeout. Each problem gets a deadline that follows from the probes and the
+//! Redis settings, and that moves whenever the deployment makes progress. A deadline of 0 means
+//! that waiting does not help.
 
-use super::view::{Member, Problem, ProblemKind, State, Topology, View};
+use super::{
+    topology::election_ms,
+    view::{Member, Monitor, Problem, ProblemKind, State, Topology, View},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -11,18 +17,30 @@ use std::{
 const DISCOVERY_MS: u64 = 12_000;
 /// The default `repl-diskless-sync-delay`.
 const FIRST_SYNC_MS: u64 = 5000;
+/// How long Sentinels may take to leave TILT mode.
+const TILT_MS: u64 = 90_000;
+/// CoreDNS caches a missing name for 30 s.
+const DNS_CACHE_MS: u64 = 30_000;
+/// How long a new name may fail to resolve on a target without a DNS cache.
+const UNCACHED_DNS_MS: u64 = 1000;
+/// The kubelet's first back-off. It doubles with each restart.
+const FIRST_BACK_OFF_MS: u64 = 10_000;
+const MAX_BACK_OFF_DOUBLINGS: u64 = 5;
 /// Elections that may end in a split vote before the Sentinels count as unable to agree.
-const ELECTIONS: u64 = 3;
-/// Changes of roles that extend a wait. A deployment that keeps changing has not recovered.
-const CHANGES: usize = 30;
+const MAX_ELECTIONS: u64 = 3;
+/// Changes of roles that may extend a wait. A deployment that keeps changing has not recovered.
+const MAX_ROLE_CHANGES: usize = 30;
+/// The deadline of a problem that waiting does not solve.
+const DO_NOT_WAIT: u64 = 0;
 
-/// The times that the manifests and the target impose, in milliseconds.
+/// The delays that the manifests and the target impose, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Timeouts {
-    /// What the target may add to any step: scheduling, DNS caches, busy cores.
+    /// The delay that the target may add to any step: scheduling, DNS caches, busy cores.
     pub(super) slack: u64,
     /// Delays and periods of one pod's startup and readiness probes.
     pub(super) probes: u64,
+    /// The termination grace period.
     pub(super) grace: u64,
     /// `down-after-milliseconds` or `cluster-node-timeout`; 0 if nothing replaces a master.
     pub(super) detection: u64,
@@ -33,181 +51,279 @@ pub(super) struct Timeouts {
 }
 
 impl Timeouts {
-    /// From the end of one pod until the next one is ready.
+    /// Returns the time from the end of one pod until its replacement is ready.
     pub(super) fn start(&self) -> u64 {
         self.grace + self.probes + 4 * self.slack
     }
 
-    /// How long the name of a pod that has come up may still fail to resolve.
+    /// Returns how long the name of a pod that has come up may still fail to resolve.
     pub(super) fn dns(&self) -> u64 {
-        // CoreDNS caches a missing name for 30 s. Only a target with that much slack has such a
-        // cache.
-        if self.slack >= 30_000 { 30_000 } else { 1000 }
+        // Only a target with that much slack has a DNS cache.
+        if self.slack >= DNS_CACHE_MS { DNS_CACHE_MS } else { UNCACHED_DNS_MS }
     }
 
-    /// From the loss of a master until a replica has taken over.
+    /// Returns the time from the loss of a master until a replica has taken over.
     pub(super) fn election(&self, view: &View) -> u64 {
-        let is_left_to_operator =
-            !matches!(view.topology(), Topology::Sentinel | Topology::Cluster);
-        self.operator.filter(|_| is_left_to_operator).unwrap_or_else(|| self.usual_election(view))
-    }
-
-    /// A time that is at least as long as the operator may take.
-    pub(super) fn or_operator(&self, usual: u64) -> u64 {
-        usual.max(self.operator.unwrap_or(0))
-    }
-
-    fn usual_election(&self, view: &View) -> u64 {
-        self.slack
-            + match view.pending_election() {
-                Some(monitor) => super::topology::election_ms(
-                    monitor.down_after_ms,
-                    monitor.failover_timeout_ms,
-                    ELECTIONS,
-                ),
-                None if view.topology() == Topology::Cluster => 2 * self.detection,
-                None => self.detection,
-            }
-    }
-
-    /// How long running servers may take to solve this problem by themselves.
-    fn repair(&self, problem: &Problem, view: &View) -> u64 {
-        let usual = self.or_operator(self.usual_election(view))
-            + if view.topology() == Topology::Sentinel { DISCOVERY_MS } else { FIRST_SYNC_MS };
-        match problem.kind {
-            kind if kind.is_of_a_pod() => 0,
-            ProblemKind::SentinelTilt => 90_000,
-            ProblemKind::ReplicaNotSynced if view.masters().next().is_some() => {
-                // Sentinels redirect a replica of the wrong master only after `failover-timeout`.
-                let replica = view.replicas().find(|(member, _)| member.pod == problem.pod);
-                let redirect = view.monitors().find(|(_, monitor)| {
-                    replica.is_some_and(|(member, redis)| {
-                        redis.follows.as_ref() != Some(&monitor.host)
-                            && member
-                                .run_id
-                                .as_ref()
-                                .is_some_and(|id| monitor.reachable_replicas.contains(id))
-                    })
-                });
-                usual
-                    + redirect.map_or(self.replication, |(_, monitor)| monitor.failover_timeout_ms)
-            }
-            _ => usual,
+        let redis_elects = matches!(view.topology(), Topology::Sentinel | Topology::Cluster);
+        match self.operator {
+            Some(operator_ms) if !redis_elects => operator_ms,
+            _ => self.election_without_operator(view),
         }
     }
+
+    /// Returns `usual_ms`, or the operator's failover time if that is longer.
+    pub(super) fn or_operator(&self, usual_ms: u64) -> u64 {
+        usual_ms.max(self.operator.unwrap_or(0))
+    }
+
+    fn election_without_operator(&self, view: &View) -> u64 {
+        let election = match view.pending_election() {
+            Some(monitor) => {
+                election_ms(monitor.down_after_ms, monitor.failover_timeout_ms, MAX_ELECTIONS)
+            }
+            None if view.topology() == Topology::Cluster => 2 * self.detection,
+            None => self.detection,
+        };
+        self.slack + election
+    }
+
+    /// Returns how long running servers may take to solve this problem by themselves.
+    fn repair(&self, problem: &Problem, view: &View) -> u64 {
+        let rejoin_ms =
+            if view.topology() == Topology::Sentinel { DISCOVERY_MS } else { FIRST_SYNC_MS };
+        let usual_ms = self.or_operator(self.election_without_operator(view)) + rejoin_ms;
+
+        match problem.kind {
+            kind if kind.is_of_a_pod() => 0,
+            ProblemKind::SentinelTilt => TILT_MS,
+            ProblemKind::ReplicaNotSynced if view.masters().next().is_some() => {
+                // Sentinels redirect a replica of the wrong master only after `failover-timeout`.
+                match redirecting_monitor(view, &problem.pod) {
+                    Some(monitor) => usual_ms + monitor.failover_timeout_ms,
+                    None => usual_ms + self.replication,
+                }
+            }
+            _ => usual_ms,
+        }
+    }
+}
+
+/// Returns the report of a Sentinel that reaches the replica in `pod`, and that names a different
+/// master than the replica follows.
+fn redirecting_monitor<'v>(view: &'v View, pod: &str) -> Option<&'v Monitor> {
+    let (replica, redis) = view.replicas().find(|(member, _)| member.pod == pod)?;
+    let run_id = replica.run_id.as_ref()?;
+
+    view.monitors().map(|(_, monitor)| monitor).find(|monitor| {
+        redis.follows.as_ref() != Some(&monitor.host) && monitor.reachable_replicas.contains(run_id)
+    })
+}
+
+/// Identifies one container of one pod.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct MemberKey {
+    pod_uid: String,
+    container: String,
+}
+
+impl MemberKey {
+    fn new(member: &Member) -> Self {
+        Self { pod_uid: member.uid.clone(), container: member.container.clone() }
+    }
+}
+
+/// A stage of startup that a member has been seen in.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct StartupMilestone {
+    member: MemberKey,
+    answers: bool,
+    is_ready: bool,
+}
+
+/// The process and replication role of one Redis. Compared between polls to detect a change.
+#[derive(Debug, PartialEq)]
+struct RoleFingerprint {
+    run_id: Option<String>,
+    master: Option<String>,
+    replication_id: String,
 }
 
 /// The progress that a deployment has made during one wait.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Pod UID, container, and whether it answered and was ready.
-    milestones: BTreeSet<(String, String, bool, bool)>,
-    /// When a pod last got further than before.
+    milestones: BTreeSet<StartupMilestone>,
+    /// When a member last reached a new milestone.
     pub(super) advanced_ms: u64,
-    /// The restarts of each container when another one last came up. A crash before that may have
-    /// been for want of it.
-    restarts: BTreeMap<(String, String), u64>,
+    /// The restarts of each container when another one last came up. Earlier crashes are excused,
+    /// because the container may have needed the other one.
+    excused_restarts: BTreeMap<MemberKey, u64>,
+    /// When a member that answers last reached a new milestone.
     came_up_ms: Option<u64>,
     /// How long the name of a pod that has come up may still fail to resolve.
     dns_ms: u64,
-    /// How many more restarts prove a crash loop.
-    crashes: u64,
-    /// Each Redis' `run_id`, master and replication id.
-    roles: Vec<(Option<String>, Option<String>, String)>,
-    changes: usize,
+    /// How many restarts beyond `excused_restarts` do not yet prove a crash loop.
+    tolerated_restarts: u64,
+    roles: Vec<RoleFingerprint>,
+    role_changes: usize,
     /// When a process or a role last changed.
     pub(super) changed_ms: u64,
-    /// The replicas whose login was refused since then.
+    /// The pods of the replicas whose login the master has refused since `changed_ms`.
     pub(super) refused: BTreeSet<String>,
+    /// When the replicas' logs were last searched for refused logins.
     pub(super) logs_read_ms: u64,
     /// The end of the wait, if a scenario sets it.
     pub(super) limit_ms: Option<u64>,
 }
 
 impl Progress {
-    /// For the wait after the manifests were applied.
+    /// Begins the wait after the manifests were applied.
     pub(super) fn at_start(timeouts: &Timeouts) -> Self {
         Self { dns_ms: timeouts.dns(), ..Self::default() }
     }
 
-    /// For the wait after a fault. The fault itself causes one restart.
+    /// Begins the wait after a fault. The fault itself causes one restart.
     pub(super) fn since(before: &View, now_ms: u64) -> Self {
-        let mut progress =
-            Self { advanced_ms: now_ms, changed_ms: now_ms, crashes: 1, ..Self::default() };
-        progress.count_restarts(before);
+        let mut progress = Self {
+            advanced_ms: now_ms,
+            changed_ms: now_ms,
+            tolerated_restarts: 1,
+            ..Self::default()
+        };
+        progress.excuse_restarts(before);
         progress
     }
 
-    /// Lets the wait last exactly this long, unless a container cannot start.
+    /// Makes the wait last exactly `limit`, unless a container cannot start.
     pub(super) fn within(self, limit: Option<Duration>) -> Self {
-        let end = |limit: Duration| {
-            self.advanced_ms.saturating_add(limit.as_millis().try_into().unwrap_or(u64::MAX))
-        };
-        Self { limit_ms: limit.map(end), ..self }
+        let length_ms = limit.map(|limit| u64::try_from(limit.as_millis()).unwrap_or(u64::MAX));
+        let limit_ms = length_ms.map(|length_ms| self.advanced_ms.saturating_add(length_ms));
+        Self { limit_ms, ..self }
     }
 
-    fn count_restarts(&mut self, view: &View) {
-        self.restarts = view
-            .members
-            .iter()
-            .map(|member| ((member.uid.clone(), member.container.clone()), member.restarts))
-            .collect();
-    }
-
+    /// Updates the progress with the result of a poll.
     pub(super) fn record(&mut self, view: &View) {
+        self.record_milestones(view);
+        if self.came_up_ms.is_some_and(|came_up_ms| view.at_ms <= came_up_ms + self.dns_ms) {
+            self.excuse_restarts(view);
+        }
+        self.record_roles(view);
+    }
+
+    fn record_milestones(&mut self, view: &View) {
         for member in &view.members {
-            if self.milestones.insert((
-                member.uid.clone(),
-                member.container.clone(),
-                member.answers(),
-                member.answers() && member.ready,
-            )) {
-                self.advanced_ms = view.at_ms;
-                self.came_up_ms = member.answers().then_some(view.at_ms).or(self.came_up_ms);
+            let is_new = self.milestones.insert(StartupMilestone {
+                member: MemberKey::new(member),
+                answers: member.answers(),
+                is_ready: member.answers() && member.ready,
+            });
+            if !is_new {
+                continue;
+            }
+
+            self.advanced_ms = view.at_ms;
+            if member.answers() {
+                self.came_up_ms = Some(view.at_ms);
             }
         }
-        if self.came_up_ms.is_some_and(|came_up_ms| view.at_ms <= came_up_ms + self.dns_ms) {
-            self.count_restarts(view);
+    }
+
+    fn excuse_restarts(&mut self, view: &View) {
+        self.excused_restarts =
+            view.members.iter().map(|member| (MemberKey::new(member), member.restarts)).collect();
+    }
+
+    fn record_roles(&mut self, view: &View) {
+        let mut roles = Vec::new();
+        for (member, redis) in view.redis() {
+            roles.push(RoleFingerprint {
+                run_id: member.run_id.clone(),
+                master: redis.follows.clone(),
+                replication_id: redis.replication_id.clone(),
+            });
         }
-        let roles: Vec<_> = view
-            .redis()
-            .map(|(member, redis)| {
-                (member.run_id.clone(), redis.follows.clone(), redis.replication_id.clone())
-            })
-            .collect();
+
         if roles != self.roles {
-            (self.roles, self.changed_ms) = (roles, view.at_ms);
-            self.changes += 1;
+            self.roles = roles;
+            self.changed_ms = view.at_ms;
+            self.role_changes += 1;
             self.refused.clear();
         }
     }
 
-    /// Whether processes or roles change without end.
+    /// Whether processes or roles keep changing.
     pub(super) fn is_flapping(&self) -> bool {
-        self.changes > CHANGES + self.milestones.len()
+        self.role_changes > MAX_ROLE_CHANGES + self.milestones.len()
     }
 
-    /// Until when this member may take to come up; 0 if waiting does not help.
+    /// Returns the time by which this member must be up; 0 if waiting does not help.
     pub(super) fn member_deadline(&self, member: &Member, timeouts: &Timeouts) -> u64 {
-        let known = self
-            .restarts
-            .get(&(member.uid.clone(), member.container.clone()))
-            .copied()
-            .unwrap_or(0);
-        self.advanced_ms
-            + match &member.state {
-                _ if member.terminating => timeouts.start(),
-                State::Broken(_) | State::Protected => return 0,
-                State::Crashing(_) if member.restarts > known + self.crashes => return 0,
-                State::Unschedulable(_) => timeouts.slack / 2,
-                // The kubelet doubles its back-off from 10 s.
-                State::Crashing(_) | State::Silent(_) | State::Unscheduled => {
-                    timeouts.start() + (10_000 << member.restarts.min(5)) - 10_000
-                }
-                State::Redis(_) | State::Sentinel(_) => {
-                    timeouts.probes + timeouts.slack + timeouts.detection + FIRST_SYNC_MS
-                }
+        if member.terminating {
+            return self.advanced_ms + timeouts.start();
+        }
+
+        let allowed_ms = match &member.state {
+            State::Broken(_) | State::Protected => return DO_NOT_WAIT,
+            State::Crashing(_) if self.has_restarted_too_often(member) => return DO_NOT_WAIT,
+            State::Unschedulable(_) => timeouts.slack / 2,
+            State::Crashing(_) | State::Silent(_) | State::Unscheduled => {
+                let doublings = member.restarts.min(MAX_BACK_OFF_DOUBLINGS);
+                let total_back_off_ms = (FIRST_BACK_OFF_MS << doublings) - FIRST_BACK_OFF_MS;
+                timeouts.start() + total_back_off_ms
             }
+            State::Redis(_) | State::Sentinel(_) => {
+                timeouts.probes + timeouts.slack + timeouts.detection + FIRST_SYNC_MS
+            }
+        };
+        self.advanced_ms + allowed_ms
+    }
+
+    fn has_restarted_too_often(&self, member: &Member) -> bool {
+        let excused = self.excused_restarts.get(&MemberKey::new(member)).copied().unwrap_or(0);
+        member.restarts > excused + self.tolerated_restarts
+    }
+
+    /// Returns a description of what to wait for next, and the deadline for it. Returns `None` if
+    /// waiting cannot solve any of the problems.
+    pub(super) fn awaited(
+        &self,
+        view: &View,
+        problems: &[Problem],
+        timeouts: &Timeouts,
+    ) -> Option<(String, u64)> {
+        if self.limit_ms.is_some() && self.cannot_recover(view, problems, timeouts) {
+            return None;
+        }
+        if self.is_flapping() {
+            return None;
+        }
+
+        for problem in problems {
+            let own_deadline = self.problem_deadline(problem, view, problems, timeouts);
+            if own_deadline == DO_NOT_WAIT {
+                continue;
+            }
+
+            let deadline = self.limit_ms.unwrap_or(own_deadline);
+            if view.at_ms < deadline {
+                return Some((describe_wait(problem), deadline));
+            }
+        }
+        None
+    }
+
+    /// Whether it is pointless to wait until a scenario's time limit.
+    fn cannot_recover(&self, view: &View, problems: &[Problem], timeouts: &Timeouts) -> bool {
+        let container_cannot_start = problems
+            .iter()
+            .filter(|problem| problem.kind < ProblemKind::Unschedulable)
+            .any(|problem| self.problem_deadline(problem, view, problems, timeouts) == DO_NOT_WAIT);
+        if container_cannot_start {
+            return true;
+        }
+
+        // Pods whose probes need a write would use up the whole limit.
+        self.stays_read_only(view)
+            && view.at_ms > self.advanced_ms + timeouts.probes.min(timeouts.slack)
     }
 
     /// Whether all servers run, and the master takes no writes while it refuses the login of each
@@ -220,90 +336,68 @@ impl Progress {
             && view.members.iter().all(Member::answers)
     }
 
-    /// What is awaited and until when; `None` if no problem can go away any more.
-    pub(super) fn awaited(
+    /// Returns the time by which one of `problems` must be gone; 0 if waiting does not help.
+    fn problem_deadline(
         &self,
+        problem: &Problem,
         view: &View,
         problems: &[Problem],
         timeouts: &Timeouts,
-    ) -> Option<(String, u64)> {
-        let deadline = |problem: &Problem| {
-            let member = view
-                .members
-                .iter()
-                .find(|member| member.pod == problem.pod && member.container == problem.container);
-            match member {
-                Some(member) if problem.kind.is_of_a_pod() => {
-                    self.member_deadline(member, timeouts)
-                }
-                Some(member)
-                    if problem.kind == ProblemKind::ReplicaNotSynced
-                        && self.refused.contains(&member.pod) =>
-                {
-                    0
-                }
-                // A master with `min-replicas-to-write` needs one of them.
-                Some(_)
-                    if problem.kind == ProblemKind::RefusesWrites
-                        && self.refused.len() >= view.replicas().count().max(1) =>
-                {
-                    0
-                }
-                // A StatefulSet creates no further pod while one is not ready.
-                None if problem.kind == ProblemKind::MissingPod => {
-                    let is_held = problems.iter().any(|other| {
-                        other.kind < problem.kind && other.workload == problem.workload
-                    });
-                    if is_held {
-                        0
-                    } else {
-                        self.advanced_ms.max(self.changed_ms) + timeouts.slack / 2 + timeouts.probes
-                    }
-                }
-                _ => self.advanced_ms.max(self.changed_ms) + timeouts.repair(problem, view),
-            }
-        };
-        let limit = |problem: &Problem| match (self.limit_ms, deadline(problem)) {
-            (Some(limit_ms), 1..) => limit_ms,
-            (_, until) => until,
-        };
-        if self.limit_ms.is_some()
-            && problems
-                .iter()
-                .any(|problem| problem.kind < ProblemKind::Unschedulable && deadline(problem) == 0)
-        {
-            return None;
-        }
-        // Pods whose probes need a write would use up the whole limit.
-        if self.limit_ms.is_some()
-            && self.stays_read_only(view)
-            && view.at_ms > self.advanced_ms + timeouts.probes.min(timeouts.slack)
-        {
-            return None;
-        }
-        let (problem, until) = problems
+    ) -> u64 {
+        let last_progress_ms = self.advanced_ms.max(self.changed_ms);
+        let member = view
+            .members
             .iter()
-            .map(|problem| (problem, limit(problem)))
-            .find(|(_, until)| view.at_ms < *until)?;
-        let Problem { pod, workload, .. } = problem;
-        let what = match problem.kind {
-            ProblemKind::Crash => format!("the kubelet to restart {pod}"),
-            ProblemKind::Unschedulable => format!("a node for {pod}"),
-            ProblemKind::MissingPod => format!("the pods of {workload}"),
-            ProblemKind::Protected | ProblemKind::NotReady => format!("{pod} to be ready"),
-            ProblemKind::NoMaster | ProblemKind::SeveralMasters | ProblemKind::RefusesWrites => {
-                "one writable master".into()
+            .find(|member| member.pod == problem.pod && member.container == problem.container);
+
+        match member {
+            Some(member) if problem.kind.is_of_a_pod() => self.member_deadline(member, timeouts),
+            Some(_) if self.is_due_to_refused_login(problem, view) => DO_NOT_WAIT,
+            None if problem.kind == ProblemKind::MissingPod => {
+                // A StatefulSet creates no further pod while one is not ready.
+                let is_blocked = problems
+                    .iter()
+                    .any(|other| other.kind < problem.kind && other.workload == problem.workload);
+                if is_blocked {
+                    DO_NOT_WAIT
+                } else {
+                    last_progress_ms + timeouts.slack / 2 + timeouts.probes
+                }
             }
-            ProblemKind::ClusterSplit => "the cluster nodes to reach each other".into(),
-            ProblemKind::ReplicaNotSynced => format!("{pod} to sync with its master"),
-            ProblemKind::SentinelWithoutMaster => "the Sentinels to name the master".into(),
-            ProblemKind::SentinelWithoutPeers => {
-                "the Sentinels to discover the replicas and each other".into()
-            }
-            ProblemKind::SentinelTilt => "the Sentinels to leave TILT mode".into(),
-            ProblemKind::ClientsFail => "clients to write".into(),
-        };
-        (!self.is_flapping()).then_some((what, until))
+            _ => last_progress_ms + timeouts.repair(problem, view),
+        }
+    }
+
+    /// Whether the problem persists because the master refuses the login of replicas.
+    fn is_due_to_refused_login(&self, problem: &Problem, view: &View) -> bool {
+        match problem.kind {
+            ProblemKind::ReplicaNotSynced => self.refused.contains(&problem.pod),
+            // A master with `min-replicas-to-write` needs at least one replica.
+            ProblemKind::RefusesWrites => self.refused.len() >= view.replicas().count().max(1),
+            _ => false,
+        }
+    }
+}
+
+/// Returns the words that follow "waiting for" while this problem lasts.
+fn describe_wait(problem: &Problem) -> String {
+    let Problem { pod, workload, .. } = problem;
+    match problem.kind {
+        ProblemKind::Crash => format!("the kubelet to restart {pod}"),
+        ProblemKind::Unschedulable => format!("a node for {pod}"),
+        ProblemKind::MissingPod => format!("the pods of {workload}"),
+        ProblemKind::Protected | ProblemKind::NotReady => format!("{pod} to be ready"),
+        ProblemKind::NoMaster | ProblemKind::SeveralMasters | ProblemKind::RefusesWrites => {
+            "one writable master".into()
+        }
+        ProblemKind::ClusterSplit => "the cluster nodes to reach each other".into(),
+        ProblemKind::ReplicaNotSynced => format!("{pod} to sync with its master"),
+        ProblemKind::SentinelWithoutMaster => "the Sentinels to name the master".into(),
+        ProblemKind::SentinelWithoutPeers => {
+            "the Sentinels to discover the replicas and each other".into()
+        }
+        ProblemKind::SentinelTilt => "the Sentinels to leave TILT mode".into(),
+        ProblemKind::ClientsFail => "clients to write".into(),
     }
 }
 

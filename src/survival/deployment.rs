@@ -1,4 +1,7 @@
 //! Polls the pods of a running deployment and asks each Redis and Sentinel for its state.
+//!
+//! A deployment here is not a Kubernetes `Deployment`. It is a group of Redis and Sentinel
+//! containers that belong together, and may span several workloads.
 
 use super::{
     Error, Result,
@@ -9,14 +12,14 @@ use super::{
 };
 use crate::{
     manifest::{ObjectKey, roles},
-    survival::traffic::{Answer, Client, Endpoint, Limits, NOBODYS},
+    survival::traffic::{Answer, Client, Endpoint, Limits, NOBODYS, Reply},
     targets::{
         ContainerRef, Obstacle, Target, is_of,
         status::{ContainerKind, ContainerStatus},
     },
 };
 use futures::future::try_join_all;
-use k8s_openapi::api::core::v1::{Pod, PodStatus};
+use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use serde::Deserialize as _;
 use serde_json::Value;
 use std::{
@@ -27,10 +30,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// A pod that is gone or frozen must not hold up the poll of the others for long.
+/// Short timeouts, so that a pod that is gone or frozen does not delay the poll of the others.
 pub(super) const LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 1000 };
-/// How long a run waits for a healthcheck that nothing else waits for.
-const TO_BE_HEALTHY: Duration = Duration::from_secs(5);
+/// How long a run waits for a Compose healthcheck that no other service waits for.
+const HEALTHCHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A Redis or Sentinel container of the manifests.
 pub(crate) struct Server {
@@ -39,20 +42,33 @@ pub(crate) struct Server {
     pub(crate) access: Access,
     /// Containers of its pod whose image is not available.
     pub(crate) left_out: Vec<String>,
-    /// It is a Compose service for whose health nothing waits.
+    /// The server is a Compose service, and no other service waits for it to be healthy.
     pub(crate) serves_when_unhealthy: bool,
 }
 
 impl Server {
+    /// Whether the member is an instance of this server.
     pub(crate) fn runs(&self, member: &Member) -> bool {
         member.is_sentinel == self.is_sentinel
             && member.container == self.role.id.name
             && member.workload == self.role.id.workload.to_string()
     }
+
+    fn lacks_image_of(&self, container: &str) -> bool {
+        self.left_out.iter().any(|name| name == container)
+    }
+
+    /// Whether `container` is another container of the server's pod, and cannot start.
+    fn is_blocked_sidecar(&self, pod: &Value, container: &str) -> bool {
+        if container == self.role.id.name {
+            return false;
+        }
+        self.lacks_image_of(container) || obstacle(pod, container).is_some()
+    }
 }
 
 impl Problem {
-    /// Whether it is about a pod of this server.
+    /// Whether the problem is about a pod of this server.
     pub(super) fn is_in(&self, server: &Server) -> bool {
         self.workload == server.role.id.workload.to_string()
     }
@@ -64,7 +80,19 @@ pub(crate) struct LivePod {
     pub(crate) typed: Pod,
 }
 
-/// The Redis and Sentinels that belong together.
+impl LivePod {
+    fn condition(&self, name: &str) -> Option<&PodCondition> {
+        let conditions = self.typed.status.as_ref()?.conditions.as_ref()?;
+        conditions.iter().find(|condition| condition.type_ == name)
+    }
+
+    fn has_ended(&self) -> bool {
+        let phase = self.typed.status.as_ref().and_then(|status| status.phase.as_deref());
+        matches!(phase, Some("Failed" | "Succeeded"))
+    }
+}
+
+/// The running Redis servers and Sentinels that belong together.
 pub(crate) struct Deployment {
     pub(crate) target: Arc<dyn Target>,
     pub(crate) client: Arc<Client>,
@@ -76,7 +104,7 @@ pub(crate) struct Deployment {
     /// The processes that faults have ended. The status of a pod may still show one as ready.
     pub(super) ended: RefCell<Vec<Member>>,
     began: Instant,
-    /// By UID.
+    /// The latest version of each pod that a poll has seen, by UID.
     pods: RefCell<BTreeMap<String, Rc<LivePod>>>,
 }
 
@@ -86,11 +114,20 @@ impl Deployment {
         client: Arc<Client>,
         servers: Vec<Rc<Server>>,
     ) -> Self {
-        let (monitored, outdated, ended, pods) = Default::default();
-        Self { target, client, servers, monitored, outdated, ended, began: Instant::now(), pods }
+        Self {
+            target,
+            client,
+            servers,
+            monitored: Vec::new(),
+            outdated: BTreeSet::new(),
+            ended: RefCell::default(),
+            began: Instant::now(),
+            pods: RefCell::default(),
+        }
     }
 
-    /// The deployment of other manifests in the same place, with the same clock.
+    /// Returns the deployment that replaces this one when other manifests are applied. It uses the
+    /// same target and the same clock.
     pub(super) fn successor(&self, servers: Vec<Rc<Server>>, outdated: BTreeSet<String>) -> Self {
         Self {
             outdated,
@@ -100,49 +137,49 @@ impl Deployment {
         }
     }
 
-    /// The clock of views and observations.
+    /// Returns the current time on the clock that views and observations use.
     pub(crate) fn now_ms(&self) -> u64 {
         u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Asks every member once.
+    /// Lists the pods, and asks every member for its state once.
     pub(crate) async fn poll(&self) -> Result<View> {
         let at_ms = self.now_ms();
-        let mut namespaces = BTreeMap::new();
-        let mut members = Vec::new();
+        let mut pods_by_namespace = BTreeMap::new();
+        let mut member_polls = Vec::new();
+
         for server in &self.servers {
             let workload = &server.role.id.workload;
-            if !namespaces.contains_key(&workload.namespace) {
-                namespaces.insert(
-                    &workload.namespace,
-                    self.target.list("Pod", Some(&workload.namespace)).await?,
-                );
+            if !pods_by_namespace.contains_key(&workload.namespace) {
+                let pods = self.target.list("Pod", Some(&workload.namespace)).await?;
+                pods_by_namespace.insert(&workload.namespace, pods);
             }
-            for json in namespaces[&workload.namespace]
-                .iter()
-                .filter(|pod| is_of(pod, workload) && !is_placeholder(pod))
-            {
-                members.push(self.member(server, self.remember(json)?));
+
+            for pod in &pods_by_namespace[&workload.namespace] {
+                if is_of(pod, workload) && !is_placeholder(pod) {
+                    member_polls.push(self.poll_member(server, self.cache_pod(pod)?));
+                }
             }
         }
-        Ok(View { at_ms, members: try_join_all(members).await? })
+        Ok(View { at_ms, members: try_join_all(member_polls).await? })
     }
 
-    fn remember(&self, json: &Value) -> Result<Rc<LivePod>> {
-        let (uid, mut pods) =
-            (json["metadata"]["uid"].as_str().unwrap_or_default(), self.pods.borrow_mut());
-        if pods.get(uid).is_none_or(|known| {
-            known.json["status"] != json["status"] || known.json["metadata"] != json["metadata"]
-        }) {
-            pods.insert(
-                uid.to_owned(),
-                Rc::new(LivePod { json: json.clone(), typed: Pod::deserialize(json)? }),
-            );
+    /// Returns the parsed pod. It is parsed again only if its status or metadata has changed.
+    fn cache_pod(&self, json: &Value) -> Result<Rc<LivePod>> {
+        let uid = json["metadata"]["uid"].as_str().unwrap_or_default();
+        let mut pods = self.pods.borrow_mut();
+
+        let is_current = pods.get(uid).is_some_and(|cached| {
+            cached.json["status"] == json["status"] && cached.json["metadata"] == json["metadata"]
+        });
+        if !is_current {
+            let pod = LivePod { json: json.clone(), typed: Pod::deserialize(json)? };
+            pods.insert(uid.to_owned(), Rc::new(pod));
         }
         Ok(Rc::clone(&pods[uid]))
     }
 
-    /// The pod of a member that a poll of this deployment returned.
+    /// Returns the pod of a member. The member must come from a poll of this deployment.
     pub(crate) fn pod(&self, member: &Member) -> Rc<LivePod> {
         Rc::clone(&self.pods.borrow()[&member.uid])
     }
@@ -159,13 +196,14 @@ impl Deployment {
         crate::survival::fault::key_of(&self.pod(member).json)
     }
 
-    /// The name under which a headless Service leads to the pod, and to the one that replaces it.
+    /// Returns the pod's DNS name under a headless Service; `None` if it has no such name. A
+    /// replacement of the pod gets the same name.
     pub(crate) fn host(&self, member: &Member) -> Option<String> {
         let pod = self.pod(member);
         let spec = pod.typed.spec.as_ref()?;
-        let [hostname, subdomain] = [&spec.hostname, &spec.subdomain]
-            .map(|part| part.as_deref().filter(|part| !part.is_empty()));
-        Some(format!("{}.{}", hostname?, subdomain?))
+        let hostname = spec.hostname.as_deref().filter(|name| !name.is_empty())?;
+        let subdomain = spec.subdomain.as_deref().filter(|name| !name.is_empty())?;
+        Some(format!("{hostname}.{subdomain}"))
     }
 
     pub(crate) fn server(&self, member: &Member) -> Result<&Server> {
@@ -175,7 +213,7 @@ impl Deployment {
         })
     }
 
-    /// The address and login of a member that has answered.
+    /// Returns the address and login of a member. Fails if the member has never answered.
     pub(crate) fn endpoint(&self, member: &Member) -> Result<Endpoint> {
         let login = self
             .server(member)?
@@ -185,116 +223,54 @@ impl Deployment {
         Ok(login.at(&member.ip, login.port))
     }
 
-    async fn member(&self, server: &Server, pod: Rc<LivePod>) -> Result<Member> {
-        let (id, no_status) = (&server.role.id, PodStatus::default());
-        let (metadata, status) =
-            (&pod.typed.metadata, pod.typed.status.as_ref().unwrap_or(&no_status));
-        let condition = |name: &str| {
-            status.conditions.iter().flatten().find(|condition| condition.type_ == name)
-        };
-        let own = ContainerStatus::of(&pod.json, &id.name);
-        let is_blocked = |name: &str| {
-            name != id.name
-                && (server.left_out.iter().any(|other| other == name)
-                    || obstacle(&pod.json, name).is_some())
-        };
-        let unready: Vec<&str> = ContainerStatus::lasting(&pod.json)
-            .filter(|container| !container.ready)
-            .map(|container| container.name)
-            .collect();
-        let awaited = ContainerStatus::awaited_by(&pod.json, &id.name).next();
-        let earlier = ContainerStatus::all(&pod.json)
-            .filter(|other| other.kind == ContainerKind::Init || Some(*other) == awaited);
-        let mut member = Member {
-            workload: id.workload.to_string(),
-            pod: metadata.name.clone().unwrap_or_default(),
-            uid: metadata.uid.clone().unwrap_or_default(),
-            container: id.name.clone(),
-            is_sentinel: server.is_sentinel,
-            node: pod
-                .typed
-                .spec
-                .as_ref()
-                .and_then(|spec| spec.node_name.clone())
-                .unwrap_or_default(),
-            ip: status.pod_ip.clone().unwrap_or_default(),
-            ready: condition("Ready").is_some_and(|ready| ready.status == "True")
-                || !unready.is_empty() && unready.iter().copied().all(is_blocked),
-            blocked_sidecar: unready
-                .iter()
-                .copied()
-                .filter(|name| is_blocked(name))
-                .min_by_key(|name| server.left_out.iter().any(|other| other == name))
-                .map(Into::into),
-            terminating: metadata.deletion_timestamp.is_some(),
-            restarts: earlier.chain([own]).map(|container| container.restarts).sum(),
-            last_exit: own.last_exit.map(|exit| (exit.reason.to_owned(), exit.code)),
-            restarted: ContainerStatus::all(&pod.json).filter_map(restarted).collect(),
-            ..Member::default()
-        };
-        let is_shown = |ended: &Member| {
-            (&ended.uid, &ended.container, ended.restarts)
-                == (&member.uid, &member.container, member.restarts)
-        };
-        let is_stale = self.ended.borrow().iter().any(is_shown);
-        let has_had_time = own
-            .running_since()
-            .and_then(|since| since.elapsed().ok())
-            .is_some_and(|time| time >= TO_BE_HEALTHY);
-        member.is_unhealthy = server.serves_when_unhealthy && !own.ready && has_had_time;
-        member.ready = (member.ready || member.is_unhealthy) && !is_stale;
-        member.state = if self.outdated.contains(&member.uid) {
-            State::Silent("it has not been replaced".into())
-        } else if let Some(refused) =
-            condition("PodScheduled").filter(|scheduled| scheduled.status == "False")
-        {
-            State::Unschedulable(refused.message.clone().unwrap_or_default())
-        } else if member.node.is_empty() {
-            State::Unscheduled
-        } else if let Some(obstacle) = obstacle(&pod.json, &id.name) {
-            if obstacle.is_crash_loop() {
-                State::Crashing(obstacle.words)
-            } else {
-                State::Broken(obstacle.words)
+    async fn poll_member(&self, server: &Server, pod: Rc<LivePod>) -> Result<Member> {
+        let mut member = member_from_status(server, &pod);
+        if self.was_ended_by_fault(&member) {
+            member.ready = false;
+        }
+
+        if self.outdated.contains(&member.uid) {
+            member.state = State::Silent("it has not been replaced".into());
+            return Ok(member);
+        }
+        if let Some(state) = state_if_not_running(&member, &pod) {
+            member.state = state;
+            return Ok(member);
+        }
+
+        let login = server.access.login(self.target.as_ref(), &self.client, &pod.typed).await?;
+        member.state = match login {
+            Login::Ready(endpoint) if server.is_sentinel => {
+                self.ask_sentinel(&endpoint, &mut member.run_id).await?
             }
-        } else if let Some(exit) = own
-            .exit()
-            .filter(|_| (has_ended(status) || own.is_left_stopped()) && !member.terminating)
-        {
-            State::Broken(format!(
-                "container {} exited with code {} and is not restarted",
-                id.name, exit.code
-            ))
-        } else if member.ip.is_empty() || !own.is_running() {
-            State::Silent(match awaited {
-                Some(init) => format!("init container {} has not finished", init.name),
-                None => "its container is not running".into(),
-            })
-        } else {
-            match server.access.login(self.target.as_ref(), &self.client, &pod.typed).await? {
-                Login::Ready(endpoint) if server.is_sentinel => {
-                    self.ask_sentinel(&endpoint, &mut member.run_id).await?
-                }
-                Login::Ready(endpoint) => {
-                    self.ask_redis(&endpoint, &server.access.key_prefix(), &mut member.run_id)
-                        .await?
-                }
-                Login::NotYet(why) => State::Silent(why),
-                Login::Protected => State::Protected,
-                Login::Refused(why) => return Err(Error::Untested(why)),
+            Login::Ready(endpoint) => {
+                self.ask_redis(&endpoint, &server.access.key_prefix(), &mut member.run_id).await?
             }
+            Login::NotYet(why) => State::Silent(why),
+            Login::Protected => State::Protected,
+            Login::Refused(why) => return Err(Error::Untested(why)),
         };
         Ok(member)
     }
 
+    /// Whether the pod's status still describes a process that a fault has ended.
+    fn was_ended_by_fault(&self, member: &Member) -> bool {
+        self.ended.borrow().iter().any(|ended| {
+            ended.uid == member.uid
+                && ended.container == member.container
+                && ended.restarts == member.restarts
+        })
+    }
+
+    /// Asks a Redis for its state, and sets `run_id` if it answers.
     async fn ask_redis(
         &self,
         endpoint: &Endpoint,
-        prefix: &str,
+        key_prefix: &str,
         run_id: &mut Option<String>,
     ) -> Result<State> {
         // With XX, a write to a missing key changes nothing, and is refused wherever writes are.
-        let key = format!("{prefix}{NOBODYS}");
+        let key = format!("{key_prefix}{NOBODYS}");
         let commands: [&[&str]; 5] = [
             &["INFO", "replication"],
             &["ROLE"],
@@ -306,43 +282,39 @@ impl Deployment {
         let [info, role, write, keys, nodes] = &answers[..] else {
             return Err(Error::Undecided("the client lost a reply".into()));
         };
-        let is_loading =
-            |answer: &Answer| matches!(answer, Answer::Refused(why) if why.starts_with("LOADING"));
-        if is_loading(&keys.answer)
-            || is_loading(&write.answer)
-            || !answers.iter().any(|reply| matches!(reply.answer, Answer::Value(_)))
-        {
+
+        let is_loading = is_refused_with(keys, "LOADING") || is_refused_with(write, "LOADING");
+        if is_loading || !answers.iter().any(has_value) {
             return Ok(State::Silent(keys.to_string()));
         }
         run_id.clone_from(&info.run_id);
-        let mut redis = info.text().map_or_else(
-            || replies::role(replies::items(role)),
-            |info| replies::replication(&info),
-        );
+
+        let mut redis = match info.text() {
+            Some(text) => replies::replication(&text),
+            None => replies::role(replies::items(role)),
+        };
         redis.keys = keys.number().map_or(0, i64::unsigned_abs);
         redis.cluster = replies::cluster_nodes(&nodes.text().unwrap_or_default());
-        match &write.answer {
-            Answer::Refused(why)
-                if why.starts_with("READONLY")
-                    && info.text().is_none()
-                    && redis.follows.is_none() =>
-            {
-                return Err(Error::Untested(
-                    "a replica answers neither INFO nor ROLE: allow one of them to test \
-                     replication"
-                        .into(),
-                ));
-            }
-            Answer::Refused(why) | Answer::Unknown(why)
-                if redis.follows.is_none() && !why.starts_with("MOVED") =>
-            {
-                redis.refuses = Some(why.clone());
-            }
-            _ => {}
+        if redis.follows.is_some() {
+            return Ok(State::Redis(redis));
+        }
+
+        // It looks like a master, but so does a replica that allows neither `INFO` nor `ROLE`.
+        if is_refused_with(write, "READONLY") && info.text().is_none() {
+            return Err(Error::Untested(
+                "a replica answers neither INFO nor ROLE: allow one of them to test replication"
+                    .into(),
+            ));
+        }
+        if let Answer::Refused(why) | Answer::Unknown(why) = &write.answer
+            && !why.starts_with("MOVED")
+        {
+            redis.refuses = Some(why.clone());
         }
         Ok(State::Redis(redis))
     }
 
+    /// Asks a Sentinel for its state, and sets `run_id` if it answers.
     async fn ask_sentinel(
         &self,
         endpoint: &Endpoint,
@@ -352,56 +324,169 @@ impl Deployment {
         if names.is_empty() {
             let masters =
                 self.client.command_within(endpoint, &["SENTINEL", "MASTERS"], LIMITS).await?;
-            if !matches!(masters.answer, Answer::Value(_)) {
+            if !has_value(&masters) {
                 return Ok(State::Silent(masters.to_string()));
             }
             names.extend(replies::entries(&masters).filter_map(|mut master| master.remove("name")));
         }
-        let questions: Vec<[&str; 3]> = names
-            .iter()
-            .flat_map(|name| ["MASTER", "SLAVES", "SENTINELS"].map(|what| ["SENTINEL", what, name]))
-            .collect();
-        let commands: Vec<&[&str]> = [&["INFO", "sentinel"][..]]
-            .into_iter()
-            .chain(questions.iter().map(|words| &words[..]))
-            .collect();
+
+        let mut master_commands: Vec<[&str; 3]> = Vec::new();
+        for name in &names {
+            for subcommand in ["MASTER", "SLAVES", "SENTINELS"] {
+                master_commands.push(["SENTINEL", subcommand, name.as_str()]);
+            }
+        }
+        let mut commands: Vec<&[&str]> = vec![&["INFO", "sentinel"]];
+        commands.extend(master_commands.iter().map(|words| &words[..]));
+
         let answers = self.client.commands(endpoint, &commands, LIMITS).await?;
-        let [info, rest @ ..] = &answers[..] else {
+        let [info, master_answers @ ..] = &answers[..] else {
             return Err(Error::Undecided("the client lost a reply".into()));
         };
-        if !answers.iter().any(|reply| matches!(reply.answer, Answer::Value(_))) {
+        if !answers.iter().any(has_value) {
             return Ok(State::Silent(info.to_string()));
         }
         run_id.clone_from(&info.run_id);
-        let monitors = rest.chunks_exact(3).map(|three| {
-            replies::monitor(&replies::pairs(replies::items(&three[0])), &three[1], &three[2])
-        });
-        Ok(State::Sentinel(Sentinel {
-            tilt: info
-                .text()
-                .is_some_and(|info| replies::field(&info, "sentinel_tilt") == Some("1")),
-            monitors: monitors.filter(|monitor| !monitor.name.is_empty()).collect(),
-        }))
+
+        Ok(State::Sentinel(parse_sentinel(info, master_answers)))
     }
 }
 
-fn has_ended(status: &PodStatus) -> bool {
-    matches!(status.phase.as_deref(), Some("Failed" | "Succeeded"))
+/// Builds a Sentinel's state from its `INFO`, and from three replies for each master: those to
+/// `SENTINEL MASTER`, `SLAVES` and `SENTINELS`.
+fn parse_sentinel(info: &Reply, master_answers: &[Reply]) -> Sentinel {
+    let tilt = info.text().is_some_and(|text| replies::field(&text, "sentinel_tilt") == Some("1"));
+
+    let mut monitors = Vec::new();
+    for answers in master_answers.chunks(3) {
+        let [master, replicas, sentinels] = answers else { break };
+        let master = replies::pairs(replies::items(master));
+        let monitor = replies::monitor(&master, replicas, sentinels);
+        if !monitor.name.is_empty() {
+            monitors.push(monitor);
+        }
+    }
+    Sentinel { tilt, monitors }
 }
 
-/// What keeps this container, or an init container before it, from running. The pod's other
-/// containers do not count.
+fn has_value(reply: &Reply) -> bool {
+    matches!(reply.answer, Answer::Value(_))
+}
+
+fn is_refused_with(reply: &Reply, error_code: &str) -> bool {
+    matches!(&reply.answer, Answer::Refused(why) if why.starts_with(error_code))
+}
+
+/// Builds a member from the status of its pod. The caller sets `state` and `run_id`.
+fn member_from_status(server: &Server, pod: &LivePod) -> Member {
+    let id = &server.role.id;
+    let container = ContainerStatus::of(&pod.json, &id.name);
+
+    let unready: Vec<&str> = ContainerStatus::lasting(&pod.json)
+        .filter(|status| !status.ready)
+        .map(|status| status.name)
+        .collect();
+    let blocked: Vec<&str> =
+        unready.iter().copied().filter(|name| server.is_blocked_sidecar(&pod.json, name)).collect();
+    // `false` sorts first, so a crashing sidecar is preferred to one without an image.
+    let blocked_sidecar = blocked.iter().copied().min_by_key(|name| server.lacks_image_of(name));
+
+    let is_pod_ready = pod.condition("Ready").is_some_and(|ready| ready.status == "True");
+    let only_sidecars_are_unready = !unready.is_empty() && blocked.len() == unready.len();
+    let running_for = container.running_since().and_then(|since| since.elapsed().ok());
+    let is_unhealthy = server.serves_when_unhealthy
+        && !container.ready
+        && running_for.is_some_and(|time| time >= HEALTHCHECK_TIMEOUT);
+
+    let metadata = &pod.typed.metadata;
+    let node = pod.typed.spec.as_ref().and_then(|spec| spec.node_name.clone());
+    let ip = pod.typed.status.as_ref().and_then(|status| status.pod_ip.clone());
+    Member {
+        workload: id.workload.to_string(),
+        pod: metadata.name.clone().unwrap_or_default(),
+        uid: metadata.uid.clone().unwrap_or_default(),
+        container: id.name.clone(),
+        is_sentinel: server.is_sentinel,
+        node: node.unwrap_or_default(),
+        ip: ip.unwrap_or_default(),
+        ready: is_pod_ready || only_sidecars_are_unready || is_unhealthy,
+        is_unhealthy,
+        blocked_sidecar: blocked_sidecar.map(str::to_owned),
+        terminating: metadata.deletion_timestamp.is_some(),
+        restarts: restarts_before(&pod.json, &id.name) + container.restarts,
+        last_exit: container.last_exit.map(|exit| (exit.reason.to_owned(), exit.code)),
+        restarted: ContainerStatus::all(&pod.json).filter_map(restart_record).collect(),
+        ..Member::default()
+    }
+}
+
+/// Counts the restarts of the init containers, and of the sidecar that `container` is waiting for.
+fn restarts_before(pod: &Value, container: &str) -> u64 {
+    let awaited = ContainerStatus::awaited_by(pod, container).next();
+    ContainerStatus::all(pod)
+        .filter(|status| status.kind == ContainerKind::Init || Some(*status) == awaited)
+        .map(|status| status.restarts)
+        .sum()
+}
+
+/// Returns the member's state if the pod's status shows that it is not running. `None` means that
+/// the server can be asked.
+fn state_if_not_running(member: &Member, pod: &LivePod) -> Option<State> {
+    if let Some(scheduled) = pod.condition("PodScheduled")
+        && scheduled.status == "False"
+    {
+        return Some(State::Unschedulable(scheduled.message.clone().unwrap_or_default()));
+    }
+    if member.node.is_empty() {
+        return Some(State::Unscheduled);
+    }
+
+    if let Some(obstacle) = obstacle(&pod.json, &member.container) {
+        if obstacle.is_crash_loop() {
+            return Some(State::Crashing(obstacle.words));
+        }
+        return Some(State::Broken(obstacle.words));
+    }
+
+    let container = ContainerStatus::of(&pod.json, &member.container);
+    let stays_stopped = pod.has_ended() || container.is_left_stopped();
+    if let Some(exit) = container.exit()
+        && stays_stopped
+        && !member.terminating
+    {
+        return Some(State::Broken(format!(
+            "container {} exited with code {} and is not restarted",
+            member.container, exit.code
+        )));
+    }
+
+    if !member.ip.is_empty() && container.is_running() {
+        return None;
+    }
+    let reason = match ContainerStatus::awaited_by(&pod.json, &member.container).next() {
+        Some(init) => format!("init container {} has not finished", init.name),
+        None => "its container is not running".into(),
+    };
+    Some(State::Silent(reason))
+}
+
+/// Returns the obstacle that keeps this container, or an init container before it, from running.
+/// The pod's other containers do not count.
 pub(crate) fn obstacle(pod: &Value, container: &str) -> Option<Obstacle> {
     let mut needed =
         ContainerStatus::awaited_by(pod, container).chain([ContainerStatus::of(pod, container)]);
     needed.find_map(|status| status.obstacle(status.name == container, 0))
 }
 
-/// An init container that succeeded runs again after a reboot, which is no restart of its own.
-fn restarted(status: ContainerStatus<'_>) -> Option<Restarted> {
-    let exit = status.last_exit.filter(|exit| {
-        status.restarts > 0 && (status.kind != ContainerKind::Init || exit.code != 0)
-    })?;
+/// Describes the restarts of a container; `None` if it has not restarted.
+fn restart_record(status: ContainerStatus<'_>) -> Option<Restarted> {
+    let exit = status.last_exit?;
+    // An init container that succeeded runs again after a reboot. That does not count as a restart.
+    let is_completed_init = status.kind == ContainerKind::Init && exit.code == 0;
+    if status.restarts == 0 || is_completed_init {
+        return None;
+    }
+
     Some(Restarted {
         container: status.name.to_owned(),
         count: status.restarts,

@@ -1,5 +1,6 @@
-//! Reads from a series of polls what an action did to Redis, and when Redis was healthy again. It
-//! polls nothing itself.
+//! Works out from a series of polls how an action affected Redis, and when Redis was healthy again.
+//!
+//! The caller does the polling and passes in each result.
 
 use super::view::{Member, View};
 use std::{
@@ -7,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What polls have shown of one action, such as a procedure or a command.
+/// The observed effect on Redis of one action, such as a procedure or a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Effect {
     /// The last moment at which Redis was undisturbed; `None` if it still is.
@@ -23,7 +24,8 @@ pub(super) struct EffectWatch {
     /// The last poll that showed no effect.
     pub(super) before: View,
     undisturbed_at: Instant,
-    /// If not, an earlier fault may explain new roles and problems.
+    /// Whether the deployment was healthy in `before`. If not, an earlier fault may explain new
+    /// roles and problems.
     was_healthy: bool,
 }
 
@@ -32,7 +34,8 @@ impl EffectWatch {
         Self { effect: Effect::default(), before, undisturbed_at: now, was_healthy }
     }
 
-    /// `is_held` selects the members whose end belongs to a lasting fault.
+    /// Records one poll. `is_held` selects the members that a lasting fault affects. They are
+    /// ignored, because their end is not an effect of this action.
     pub(super) fn record(
         &mut self,
         view: &View,
@@ -43,12 +46,13 @@ impl EffectWatch {
         for old in self.before.members.iter().filter(|old| !is_held(old)) {
             let was_up = old.answers() && !old.terminating;
             let is_demoted = self.was_healthy && loses_master_role(old, view);
-            if is_demoted || was_up && has_ended(old, view) {
+            if is_demoted || (was_up && has_ended(old, view)) {
                 self.effect.pods.insert(old.pod.clone());
             }
         }
 
-        let is_disturbed = !self.effect.pods.is_empty() || self.was_healthy && !is_healthy;
+        let became_unhealthy = self.was_healthy && !is_healthy;
+        let is_disturbed = !self.effect.pods.is_empty() || became_unhealthy;
         if is_disturbed {
             self.effect.began = Some(self.undisturbed_at);
         } else if self.effect.began.is_none() && is_healthy {
@@ -61,61 +65,74 @@ fn same_container<'v>(old: &Member, view: &'v View) -> Option<&'v Member> {
     view.members.iter().find(|member| member.uid == old.uid && member.container == old.container)
 }
 
-/// Whether the process has ended, or its pod is terminating.
+/// Whether the process that ran in `old` has ended by the time of `view`, or its pod has begun to
+/// terminate.
 pub(crate) fn has_ended(old: &Member, view: &View) -> bool {
     let Some(member) = same_container(old, view) else { return true };
-    // The status of a pod counts a restart later than Redis shows it.
+
+    // Prefer the `run_id`: it shows a restart before the pod's status counts it.
     let has_restarted = match (&old.run_id, &member.run_id) {
         (Some(old_id), Some(id)) => old_id != id,
         _ => member.is_restart_of(old),
     };
-    has_restarted || member.terminating && !old.terminating
+    let began_terminating = member.terminating && !old.terminating;
+    has_restarted || began_terminating
 }
 
+/// Whether `old` was a master that is now a replica, or that a Sentinel is failing over.
 fn loses_master_role(old: &Member, view: &View) -> bool {
-    if old.redis().is_none_or(|redis| redis.follows.is_some()) {
+    let was_master = old.redis().is_some_and(|redis| redis.follows.is_none());
+    if !was_master {
         return false;
     }
-    let follows = same_container(old, view)
+
+    let is_replica = same_container(old, view)
         .and_then(Member::redis)
         .is_some_and(|redis| redis.follows.is_some());
-    follows
-        || view.monitors().any(|(_, monitor)| {
-            monitor.names(old) && monitor.flags.contains("failover_in_progress")
-        })
+    if is_replica {
+        return true;
+    }
+
+    view.monitors()
+        .any(|(_, monitor)| monitor.names(old) && monitor.flags.contains("failover_in_progress"))
 }
 
-/// When a condition came to hold. The true moment lies between two polls.
+/// Tracks when a condition, such as "Redis is healthy", became true. The exact moment lies between
+/// two polls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Recovery {
-    /// The last poll at which it did not hold.
+    /// The last poll at which the condition did not hold.
     pub(crate) missed_at: Option<Instant>,
-    /// The first poll since which it has held.
+    /// The first poll since which the condition has held; `None` if it does not hold now.
     pub(crate) held_since: Option<Instant>,
-    /// The time between successive polls at which it did not hold.
+    /// The total time between successive polls at which the condition did not hold.
     pub(crate) missed_for: Duration,
-    /// The same with the gaps to the polls before and after them.
+    /// An upper bound: `missed_for` plus the gaps to the polls before and after those polls.
     pub(crate) missed_at_most: Duration,
     pub(crate) polled_at: Option<Instant>,
 }
 
 impl Recovery {
-    /// `was_interrupted` says that a process has ended since the last poll, even if a new one has
-    /// taken its place.
+    /// Records one poll. `was_interrupted` says that a process has ended since the last poll, even
+    /// if a new one has replaced it.
     pub(super) fn record(&mut self, at: Instant, holds: bool, was_interrupted: bool) {
-        let gap = self.polled_at.replace(at).map(|previous| at.saturating_duration_since(previous));
-        if !holds || was_interrupted || self.held_since.is_none() {
-            self.missed_at_most += gap.unwrap_or_default();
-        }
-
-        if holds {
-            if was_interrupted || self.held_since.is_none() {
-                self.held_since = Some(at);
-            }
+        let previous_poll = self.polled_at.replace(at);
+        let held_throughout = holds && !was_interrupted && self.held_since.is_some();
+        if held_throughout {
             return;
         }
 
-        if let (Some(missed_at), None) = (self.missed_at, self.held_since) {
+        if let Some(previous_poll) = previous_poll {
+            self.missed_at_most += at.saturating_duration_since(previous_poll);
+        }
+        if holds {
+            self.held_since = Some(at);
+            return;
+        }
+
+        if self.held_since.is_none()
+            && let Some(missed_at) = self.missed_at
+        {
             self.missed_for += at.saturating_duration_since(missed_at);
         }
         self.missed_at = Some(at);

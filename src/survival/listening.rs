@@ -1,5 +1,8 @@
-//! What Redis showed of each application before and after a fault. It is plain data, and a part of
-//! the observation.
+//! Records whether each application listened to Redis before and after a fault.
+//!
+//! An application listens if it has a connection that is blocked waiting for a job, or that is
+//! subscribed to a channel. The samples come from `CLIENT LIST`. They are plain data, and are saved
+//! as part of the observation.
 
 use crate::manifest::{ObjectKey, compose::Restart};
 use serde::{Deserialize, Serialize};
@@ -11,7 +14,7 @@ use std::{
 /// The commands that wait for a job.
 pub(super) const BLOCKING_POPS: [&str; 8] =
     ["blmove", "blmpop", "blpop", "brpop", "brpoplpush", "bzmpop", "bzpopmax", "bzpopmin"];
-/// The other commands that take one. Those of streams may wait too.
+/// The other commands that take a job. The stream commands among them may block too.
 const OTHER_POPS: [&str; 10] = [
     "lmove",
     "lmpop",
@@ -25,6 +28,7 @@ const OTHER_POPS: [&str; 10] = [
     "zpopmin",
 ];
 
+/// The record of all watched workloads.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Listening {
@@ -40,39 +44,42 @@ pub(crate) struct Listening {
 }
 
 impl Listening {
-    /// The errors that may be this workload's. Redis does not count them by client.
+    /// Returns the errors that this workload may have received. Redis does not count errors by
+    /// client.
     pub(crate) fn errors_of(&self, listener: &Listener) -> BTreeMap<String, u64> {
-        let reads_group =
-            |one: &Listener| one.commands.iter().any(|command| command == "XREADGROUP");
         let mut errors = self.errors.clone();
-        errors.retain(|code, _| {
-            code != "NOGROUP" || reads_group(listener) || !self.workloads.iter().any(reads_group)
-        });
+
+        let only_others_read_groups = !listener.reads_consumer_group()
+            && self.workloads.iter().any(Listener::reads_consumer_group);
+        if only_others_read_groups {
+            errors.remove("NOGROUP");
+        }
         errors
     }
 }
 
-/// One workload.
+/// The record of one watched workload.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Listener {
     /// Kind, namespace and name.
     pub(crate) workload: [String; 3],
     pub(crate) restart: Restart,
-    /// How long its startup probe lets it start.
+    /// How long the startup probe lets the workload take to start.
     pub(crate) startup_ms: u64,
-    /// How long its liveness probe takes to restart it.
+    /// How long the liveness probe takes to restart the workload.
     pub(crate) liveness_ms: u64,
-    /// Why it cannot be watched.
+    /// Why the workload cannot be watched.
     pub(crate) obstacle: Option<String>,
-    /// Times count from its start.
+    /// The samples before the fault. Times count from the start of the workload.
     pub(crate) before: Vec<Sample>,
-    /// Times count from the recovery of Redis.
+    /// The samples after the fault. Times count from the recovery of Redis.
     pub(crate) after: Vec<Sample>,
-    /// The databases in which it asked for jobs before the fault.
+    /// The databases in which the workload asked for jobs before the fault.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) databases: BTreeSet<u64>,
-    /// Another one, in which it has asked since. That does not count as listening.
+    /// A different database in which it has asked for jobs since the fault. That does not count as
+    /// listening.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) wrong_database: Option<u64>,
     /// The latest reason why one of its containers did not run.
@@ -80,7 +87,7 @@ pub(crate) struct Listener {
     pub(crate) last_exit: Option<i32>,
     /// The latest command of each connection.
     pub(crate) commands: Vec<String>,
-    /// The last lines, without passwords.
+    /// The last lines of the log, without passwords.
     pub(crate) log: Vec<String>,
 }
 
@@ -88,6 +95,10 @@ impl Listener {
     pub(crate) fn key(&self) -> ObjectKey {
         let [kind, namespace, name] = self.workload.clone();
         ObjectKey { kind, namespace, name }
+    }
+
+    fn reads_consumer_group(&self) -> bool {
+        self.commands.iter().any(|command| command == "XREADGROUP")
     }
 }
 
@@ -107,7 +118,7 @@ pub(crate) struct Sample {
     pub(crate) pods: Pods,
 }
 
-/// How far the slowest pod is.
+/// The state of the workload's slowest pod, ordered from least to most advanced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Pods {
@@ -120,7 +131,7 @@ pub(crate) enum Pods {
     Connected,
 }
 
-/// How much a workload listens.
+/// The number of blocked connections and subscriptions of a workload or a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Level {
     /// Connections that wait for a job.
@@ -134,6 +145,7 @@ impl Level {
         self != Self::default()
     }
 
+    /// Whether both counts are at least those of `other`.
     pub(super) fn reaches(self, other: Self) -> bool {
         self.blocked >= other.blocked && self.subscriptions >= other.subscriptions
     }
@@ -141,14 +153,16 @@ impl Level {
 
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let counted = |count, noun| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
-        write!(
-            f,
-            "{} and {}",
-            counted(self.blocked, "blocked connection"),
-            counted(self.subscriptions, "subscription")
-        )
+        let blocked = count_with_noun(self.blocked, "blocked connection");
+        let subscriptions = count_with_noun(self.subscriptions, "subscription");
+        write!(f, "{blocked} and {subscriptions}")
     }
+}
+
+/// Formats a count, as in `1 subscription` or `2 subscriptions`.
+fn count_with_noun(count: u64, noun: &str) -> String {
+    let plural = if count == 1 { "" } else { "s" };
+    format!("{count} {noun}{plural}")
 }
 
 /// A line of `CLIENT LIST`.
@@ -158,6 +172,8 @@ pub(super) struct Connection<'l> {
     pub(super) command: &'l str,
     pub(super) database: u64,
     pub(super) level: Level,
+    /// Seconds since the connection asked for a job. `None` if it is blocked, or if its last
+    /// command was not a pop.
     pub(super) popped_s: Option<u64>,
 }
 
@@ -167,34 +183,34 @@ impl<'l> Connection<'l> {
     }
 
     pub(super) fn parse(line: &'l str) -> Option<Self> {
-        let field = |name: &str| {
-            line.split(' ').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
-        };
-        let number =
-            |name| field(name).and_then(|value| value.parse::<u32>().ok()).map_or(0, u64::from);
-        let (ip, command) = (
-            field("addr")?
-                .rsplit_once(':')?
-                .0
-                .trim_matches(['[', ']'])
-                .trim_start_matches("::ffff:"),
-            field("cmd")?,
-        );
-        // `WAIT` and a paused write have the flag too.
-        let pops = BLOCKING_POPS.contains(&command) || OTHER_POPS.contains(&command);
-        let is_blocked = pops && field("flags")?.contains('b');
-        let level = Level {
-            blocked: is_blocked.into(),
-            subscriptions: number("sub") + number("psub") + number("ssub"),
-        };
+        let (host, _port) = client_field(line, "addr")?.rsplit_once(':')?;
+        let ip = host.trim_matches(['[', ']']).trim_start_matches("::ffff:");
+        let command = client_field(line, "cmd")?;
+
+        // `WAIT` and a paused write also have the flag `b`, so the command must be a pop.
+        let is_pop = BLOCKING_POPS.contains(&command) || OTHER_POPS.contains(&command);
+        let is_blocked = is_pop && client_field(line, "flags")?.contains('b');
+        let subscriptions =
+            client_number(line, "sub") + client_number(line, "psub") + client_number(line, "ssub");
+
         Some(Self {
             ip,
             command,
-            database: number("db"),
-            level,
-            popped_s: (pops && !is_blocked).then(|| number("idle")),
+            database: client_number(line, "db"),
+            level: Level { blocked: is_blocked.into(), subscriptions },
+            popped_s: (is_pop && !is_blocked).then(|| client_number(line, "idle")),
         })
     }
+}
+
+/// Returns the value of `name=value` in a line of `CLIENT LIST`.
+fn client_field<'l>(line: &'l str, name: &str) -> Option<&'l str> {
+    line.split(' ').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// Returns a numeric field of a line of `CLIENT LIST`, or 0 if it is missing or invalid.
+fn client_number(line: &str, name: &str) -> u64 {
+    client_field(line, name).and_then(|value| value.parse::<u32>().ok()).map_or(0, u64::from)
 }
 
 #[cfg(test)]

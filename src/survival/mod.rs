@@ -1,5 +1,8 @@
 //! The survival engine: finds a deployment's topology, injects an event while clients write,
 //! records what happens, and checks the record.
+//!
+//! An event is a kind of failure, such as `pod-deleted` or `node-lost`. The module `run` injects it
+//! and records an observation. The module `check` judges that observation without a cluster.
 
 pub(crate) mod capacity;
 pub(crate) mod check;
@@ -30,10 +33,10 @@ use fault::FaultError;
 pub use result::{Failover, Fate, InFlight, Rollback, Severity};
 use traffic::TrafficError;
 
-/// Begins the reason why an upgrade was not tried, if the fault is in the old manifests.
+/// The start of the message for an upgrade that was skipped because the old manifests are broken.
 pub(crate) const OLD_DO_NOT_RUN: &str = "the old manifests do not run";
 
-/// Why a run has no observation.
+/// An error that ends a run without an observation.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     /// The target, the client or a fault failed.
@@ -41,10 +44,10 @@ pub(crate) enum Error {
     Fault(Box<FaultError>),
     #[error("the cluster returned an invalid object: {0}")]
     Object(#[from] serde_json::Error),
-    /// The deployment cannot be tested; the text has the remedy.
+    /// The deployment cannot be tested. The message says how to make it testable.
     #[error("{0}")]
     Untested(String),
-    /// The run itself failed.
+    /// The run itself failed, so there is no verdict on the deployment.
     #[error("{0}")]
     Undecided(String),
 }

@@ -22,7 +22,7 @@ use std::{
 pub(crate) struct Schema;
 
 impl Schema {
-    /// A new field does not raise it.
+    /// Adding a field does not raise the version.
     const CURRENT: u64 = 1;
 }
 
@@ -35,11 +35,11 @@ impl From<Schema> for u64 {
 impl TryFrom<u64> for Schema {
     type Error = String;
 
-    fn try_from(found: u64) -> Result<Self, String> {
-        if found > Self::CURRENT {
+    fn try_from(version: u64) -> Result<Self, String> {
+        if version > Self::CURRENT {
             return Err(format!(
                 "this version reads observations up to schema {}: update redis-conformance to \
-                 read schema {found}",
+                 read schema {version}",
                 Self::CURRENT
             ));
         }
@@ -60,21 +60,21 @@ pub(crate) struct Observation {
     /// The workload under test: `StatefulSet shop/redis`.
     pub(crate) workload: String,
     pub(crate) topology: Topology,
-    /// The resource for which an operator runs it: `RedisFailover shop/redis`.
+    /// The custom resource, if an operator runs the workload: `RedisFailover shop/redis`.
     pub(crate) operator: Option<String>,
-    /// The images that ran themselves. A stand-in may have run for any other.
+    /// The images that really ran. Any other image may have been replaced by a stand-in.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) pulled: BTreeSet<String>,
     /// Nothing in the manifests forms the Redis Cluster, so the run did.
     pub(crate) formed_cluster: bool,
-    /// The name and log of a Job or service that should have formed it.
+    /// The name and log of a Job or Compose service that should have formed the Redis Cluster.
     pub(crate) failed_job: Option<(String, Log)>,
-    /// Its exit code, if it has ended.
+    /// The exit code of `failed_job`, if it has ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) failed_job_exit: Option<i32>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) early_starts: Vec<EarlyStart>,
-    /// The workloads that have no run of their own, and are not in the Cluster that ran.
+    /// The workloads that are not tested separately, and are not part of the tested Redis Cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) outside_cluster: Vec<String>,
     pub(crate) route: ClientRoute,
@@ -89,7 +89,7 @@ pub(crate) struct Observation {
     pub(crate) services: Vec<ServiceSample>,
     /// The applications' connections, before the event and after it.
     pub(crate) connections: Vec<Attempt>,
-    /// Before the event.
+    /// The logins that worked without the password before the event.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) open_logins: Vec<OpenLogin>,
     /// The end of each log, oldest container first. Includes deleted pods.
@@ -102,13 +102,14 @@ pub(crate) struct Observation {
     pub(crate) left_out: Vec<(String, String, String)>,
     /// Why the rollout did not finish.
     pub(crate) stuck_rollout: Option<String>,
-    /// It has stopped no old pod, so there is nothing to recover from.
+    /// The stuck rollout has stopped no old pod, so there is nothing to recover from.
     pub(crate) old_pods_serve: bool,
-    /// The faults of the event that were not injected, because an earlier one had no good end.
+    /// The faults of the event that were not injected, because an earlier fault ended badly.
     pub(crate) faults_left_out: Option<String>,
     /// Evidence that the machine stalled after the event began.
     pub(crate) stall: Option<String>,
-    /// When a cluster would have put the new Redis behind its Service, if the run did so earlier.
+    /// When Kubernetes would have put the new Redis behind its Service, if the run skipped that
+    /// wait.
     pub(crate) skipped_until_ms: Option<u64>,
     pub(crate) upgrade: Option<Upgrade>,
     pub(crate) capacity: Option<Capacity>,
@@ -117,12 +118,13 @@ pub(crate) struct Observation {
 }
 
 impl Observation {
-    /// Whether its event applied new manifests over old ones.
+    /// Whether the event applied new manifests over old ones.
     pub(crate) fn is_upgrade(&self) -> bool {
         self.event.is_some_and(Event::changes_manifests)
     }
 
-    /// The open logins that its manifests answer for.
+    /// Returns the open logins that the manifests under test cause. After an upgrade, these are
+    /// only the logins that the old manifests did not have.
     pub(crate) fn own_open_logins(&self) -> &[OpenLogin] {
         if !self.is_upgrade() {
             return &self.open_logins;
@@ -130,12 +132,33 @@ impl Observation {
         self.upgrade.as_ref().map_or(&[], |upgrade| &upgrade.open_logins)
     }
 
-    pub(crate) fn filled(&self, what: Fills) -> bool {
-        self.event.is_some_and(|event| event.traits().fills == Some(what))
+    /// Whether the event filled this resource.
+    pub(crate) fn filled(&self, resource: Fills) -> bool {
+        self.event.is_some_and(|event| event.traits().fills == Some(resource))
+    }
+
+    /// Returns the state of the deployment when this fault began.
+    pub(crate) fn view_before(&self, fault: &Fault) -> Option<&View> {
+        // A poll that begins in the millisecond of the fault may already see its effect.
+        self.views
+            .iter()
+            .rfind(|view| view.at_ms < fault.at_ms)
+            .or_else(|| self.views.iter().find(|view| view.at_ms == fault.at_ms))
+    }
+
+    /// Sets the event by which lost data is judged. An earlier event is kept if the manifests do
+    /// not guarantee that the data survives it.
+    pub(super) fn set_event(&mut self, event: Event) {
+        let earlier_may_lose_data = self.event.is_some_and(|earlier| {
+            self.shards.iter().any(|shard| shard.persistence.promise(earlier).is_none())
+        });
+        if !earlier_may_lose_data {
+            self.event = Some(event);
+        }
     }
 }
 
-/// How clients connect. A recording holds it as the text that reports show.
+/// How clients connect to Redis. It is serialized as the text that reports show.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub(crate) enum ClientRoute {
@@ -151,7 +174,7 @@ pub(crate) enum ClientRoute {
 }
 
 impl ClientRoute {
-    /// The Service that leads straight to Redis.
+    /// Returns the name of the Service, if clients reach Redis through one without a proxy.
     pub(crate) fn service(&self) -> Option<&str> {
         if let Self::Service(name) = self { Some(name) } else { None }
     }
@@ -179,32 +202,33 @@ impl From<ClientRoute> for String {
 impl From<String> for ClientRoute {
     fn from(text: String) -> Self {
         let name = text.rsplit(' ').next().unwrap_or_default();
-        let all = [
+        let candidates = [
             Self::Service(name.into()),
             Self::Proxy(name.into()),
             Self::Sentinels,
             Self::Cluster,
             Self::Pods,
         ];
-        all.into_iter().find(|route| route.to_string() == text).unwrap_or_default()
+        candidates.into_iter().find(|route| route.to_string() == text).unwrap_or_default()
     }
 }
 
-/// What only the event `upgrade` records. The observation's `before` and `shards` are of the old
-/// manifests, its `after` of the new.
+/// The part of an observation that only the event `upgrade` records.
+///
+/// The observation's `before` and `shards` describe the old manifests, and `after` the new ones.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Upgrade {
     pub(crate) refused: Vec<Refused>,
     /// The workloads that the change itself did not restart.
     pub(crate) restarted: Vec<String>,
-    /// Those of them that keep the old password, while another workload of the deployment gets the
-    /// new one.
+    /// The workloads in `restarted` that keep the old password, while another workload of the
+    /// deployment gets the new one.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) with_old_password: Vec<String>,
     /// The old and the new image of Redis.
     pub(crate) images: [String; 2],
-    /// The version that stood in for both, if they differ: `Redis 7.0.15`.
+    /// The version that stood in for both images, if the images differ: `Redis 7.0.15`.
     pub(crate) one_program: Option<String>,
     /// The settings and storage of each new master.
     pub(crate) shards: Vec<Shard>,
@@ -213,7 +237,7 @@ pub(crate) struct Upgrade {
     /// nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) claim_deletion: Option<String>,
-    /// Those that the old manifests did not have.
+    /// The open logins that the old manifests did not have.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) open_logins: Vec<OpenLogin>,
 }
@@ -224,8 +248,8 @@ pub(crate) struct Upgrade {
 pub(crate) struct Refused {
     /// `StatefulSet shop/redis`.
     pub(crate) object: String,
-    /// The field that may not change: `spec.serviceName`. `None` if the object is refused for more
-    /// than that.
+    /// The immutable field: `spec.serviceName`. `None` if that is not the only reason for the
+    /// refusal.
     pub(crate) field: Option<String>,
     pub(crate) place: Place,
     pub(crate) reason: String,
@@ -233,36 +257,37 @@ pub(crate) struct Refused {
     pub(crate) depends_on_cluster: bool,
 }
 
-/// The end of a wait for a healthy deployment.
+/// The state of a deployment at the end of a wait for it to become healthy.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Settling {
     pub(crate) view: View,
-    /// Empty if it settled. Problems from before the event are not repeated after it.
+    /// Empty if the deployment became healthy. Problems from before the event are not repeated
+    /// after it.
     pub(crate) problems: Vec<Problem>,
     pub(crate) waited_ms: u64,
 }
 
-/// One fault. `failover` has up to four, other events one.
+/// One injected fault. The event `failover` injects up to four, and every other event one.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Fault {
     pub(crate) at_ms: u64,
-    /// `redis-0 is frozen`.
+    /// A description, such as `redis-0 is frozen`.
     pub(crate) what: String,
-    /// The Redis and Sentinel pods that it hit.
+    /// The Redis and Sentinel pods that the fault hit.
     pub(crate) pods: Vec<String>,
-    /// The master of the first shard when it began.
+    /// The master of the first shard when the fault began.
     pub(crate) master: String,
-    /// The end of the wait for another master, if the old one was kept away.
+    /// The result of waiting for a new master, if the run kept the old one down.
     pub(crate) election: Option<Election>,
-    /// Redis was down until the run gave the node or the pod back.
+    /// Redis was down until the run restored the node or the pod.
     pub(crate) waits: bool,
-    /// A replica took over, and clients did not follow.
+    /// Set if a replica took over, but clients did not switch to it.
     pub(crate) stranded: Option<Problem>,
     /// SIGTERM did not stop Redis within the grace period.
     pub(crate) outlived_grace: bool,
-    /// It was to be a crash, and the target could only end the pod gracefully.
+    /// The fault was meant to be a crash, but the target could only stop the pod gracefully.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) was_graceful: bool,
     /// The pod and name of each container that ran until the end of its grace period.
@@ -273,23 +298,25 @@ pub(crate) struct Fault {
     pub(crate) stops: Vec<String>,
 }
 
-/// What happened while a master was away.
+/// The result of waiting for a new master while the old one was down.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Election {
+    /// The pod that became master; `None` if no replica was promoted.
     pub(crate) promoted: Option<String>,
-    /// The deployment at the end of the wait, with the old master still away.
+    /// The deployment at the end of the wait, with the old master still down.
     pub(crate) view: View,
 }
 
-/// A Redis that has a password, and let a client use a key without one or did not answer it.
+/// An attempt to use a password-protected Redis without its password. The attempt either succeeded
+/// or got no answer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct OpenLogin {
     pub(crate) workload: String,
     pub(crate) container: String,
     /// The ACL user that takes any password; `None` if the client did not log in.
     pub(crate) user: Option<String>,
-    /// Otherwise only ACL users have passwords.
+    /// Whether `requirepass` is set. If not, only ACL users have passwords.
     pub(crate) has_requirepass: bool,
     /// Why the attempt has no result.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -297,13 +324,14 @@ pub(crate) struct OpenLogin {
 }
 
 impl OpenLogin {
-    /// Whether it is the same way in, perhaps at a renamed workload.
+    /// Whether both logins get in the same way. The workload is ignored, as it may have been
+    /// renamed.
     pub(super) fn is_like(&self, other: &Self) -> bool {
-        (&self.user, self.has_requirepass) == (&other.user, other.has_requirepass)
+        self.user == other.user && self.has_requirepass == other.has_requirepass
     }
 }
 
-/// One master's data.
+/// The settings of one master, and the record of the writes to it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Shard {
@@ -331,24 +359,30 @@ pub(crate) struct Shard {
 
 impl Shard {
     pub(crate) fn snapshot_path(&self) -> String {
-        format!("{}/{}", self.persistence.directory, self.data_files()[0])
+        let [snapshot, ..] = self.data_files();
+        format!("{}/{snapshot}", self.persistence.directory)
     }
 
-    /// The names of the snapshot, of the folder of append-only files, and of the append-only file
-    /// before Redis 7.
+    /// Returns the names of the snapshot, of the folder of append-only files, and of the
+    /// append-only file before Redis 7.
     pub(super) fn data_files(&self) -> [&str; 3] {
         [
-            ("dbfilename", "dump.rdb"),
-            ("appenddirname", "appendonlydir"),
-            ("appendfilename", "appendonly.aof"),
+            self.file_name("dbfilename", "dump.rdb"),
+            self.file_name("appenddirname", "appendonlydir"),
+            self.file_name("appendfilename", "appendonly.aof"),
         ]
-        .map(|(name, default)| {
-            self.config.get(name).filter(|value| !value.is_empty()).map_or(default, String::as_str)
-        })
+    }
+
+    /// Returns the value of a setting that names a file, or `default` if it is missing or empty.
+    fn file_name(&self, setting: &str, default: &'static str) -> &str {
+        match self.config.get(setting) {
+            Some(name) if !name.is_empty() => name.as_str(),
+            _ => default,
+        }
     }
 }
 
-/// What is left of the writes made before the event.
+/// The result of reading back the writes that were made before the event.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ReadBack {
@@ -369,7 +403,7 @@ pub(crate) struct Writes {
     pub(crate) outcome: WriteOutcome,
     /// The `run_id` of the Redis that answered.
     pub(crate) server: Option<String>,
-    /// When one of them waited for its acknowledgement, and no other write got one.
+    /// The periods in which one write waited for its acknowledgement, and no other write got one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) waits: Vec<Range<u64>>,
 }
@@ -399,17 +433,17 @@ pub(crate) struct ServiceSample {
     pub(crate) read_only: usize,
 }
 
-/// One try of an application's connection.
+/// One attempt to connect to Redis with an application's settings.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Attempt {
     /// An index into the connections of this Redis.
     pub(crate) connection: usize,
-    /// The workloads that have it.
+    /// The workloads that use this connection.
     pub(crate) clients: Vec<String>,
-    /// `REDIS_URL`.
+    /// The setting that defines the connection, such as `REDIS_URL`.
     pub(crate) setting: String,
     pub(crate) address: String,
-    /// Its clients only form the Cluster.
+    /// The clients use the connection only to form the Redis Cluster.
     #[serde(skip)]
     pub(crate) is_of_setup: bool,
     pub(crate) after_event: bool,
@@ -419,19 +453,20 @@ pub(crate) struct Attempt {
     pub(crate) reason: Option<String>,
 }
 
+/// The outcome of a connection attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Reach {
     Works,
-    /// Its address is outside the manifests.
+    /// The address is outside the manifests.
     External,
     NotTried,
-    /// The manifests show that it fails, and it was not tried.
+    /// The manifests show that the connection fails, so it was not tried.
     Faulty,
     Unresolved,
     Unreachable,
     LoginRefused,
-    /// It sends a password to a Redis that has none.
+    /// The client sends a password to a Redis that has none.
     NeedlessPassword,
     ReadOnly,
     Refused,
@@ -456,25 +491,29 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// The last error of `redis-cli` or a shell.
+    /// Returns the last line that is an error of `redis-cli` or of a shell.
     pub(crate) fn last_error(&self) -> Option<&str> {
-        let is_error = |line: &&str| {
-            ["ERR", "Could not", "Invalid", "NOAUTH", "not found"]
-                .iter()
-                .any(|word| line.contains(word))
-        };
-        self.lines.iter().map(String::as_str).rfind(is_error)
+        const ERROR_MARKERS: [&str; 5] = ["ERR", "Could not", "Invalid", "NOAUTH", "not found"];
+
+        self.lines
+            .iter()
+            .map(String::as_str)
+            .rfind(|line| ERROR_MARKERS.iter().any(|marker| line.contains(marker)))
     }
 
-    /// Whether a shell did not find a program. An address or an option after a line break is none.
+    /// Whether a shell reported a missing program.
     pub(crate) fn lacks_program(&self) -> bool {
-        let missing = self.lines.iter().filter_map(|line| line.strip_suffix("not found"));
-        let missing =
-            missing.map(|start| start.trim_end_matches("command ").trim_end_matches([' ', ':']));
-        missing
-            .filter_map(|start| start.rsplit(' ').next())
-            .any(|name| !name.contains(':') && !name.starts_with('-'))
+        // After a stray line break, a shell takes an address or an option for a command.
+        let is_program = |name: &str| !name.contains(':') && !name.starts_with('-');
+        self.lines.iter().filter_map(|line| missing_command(line)).any(is_program)
     }
+}
+
+/// Returns the name in a shell's `NAME: not found` or `NAME: command not found`.
+fn missing_command(line: &str) -> Option<&str> {
+    let start = line.strip_suffix("not found")?;
+    let up_to_name = start.trim_end_matches("command ").trim_end_matches([' ', ':']);
+    up_to_name.rsplit(' ').next()
 }
 
 /// A workload that failed when it started together with Redis, and worked when it started
@@ -482,9 +521,10 @@ impl Log {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct EarlyStart {
     pub(crate) workload: String,
-    /// Of the start that failed.
+    /// The log of the start that failed.
     pub(crate) log: Log,
-    /// Its owner cannot apply it later: one file, chart or kustomization has both.
+    /// One file, chart or kustomization has both this workload and Redis, so the user cannot apply
+    /// the workload later.
     pub(crate) is_applied_with_redis: bool,
 }
 
@@ -501,7 +541,8 @@ pub(crate) struct Warning {
 }
 
 impl Warning {
-    /// `liveness` or `startup`, if the kubelet restarts this container because of that probe.
+    /// Returns `liveness` or `startup` if the event says that the kubelet restarts this container
+    /// because of that probe.
     pub(crate) fn killing_probe(&self, container: &str) -> Option<&'static str> {
         ["liveness", "startup"]
             .into_iter()
@@ -509,7 +550,7 @@ impl Warning {
     }
 }
 
-/// A container that cannot start, with the line that its log points to.
+/// A container that cannot start, with the line of the manifests that its log points to.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Crash {
     pub(crate) pod: String,
@@ -518,26 +559,6 @@ pub(crate) struct Crash {
     /// `Sentinel does not start: …`, with the end of the log.
     pub(crate) text: String,
     pub(crate) place: Option<Place>,
-}
-
-impl Observation {
-    /// The deployment when this fault began.
-    pub(crate) fn view_before(&self, fault: &Fault) -> Option<&View> {
-        // A poll that begins in the millisecond of the fault may already see its effect.
-        self.views
-            .iter()
-            .rfind(|view| view.at_ms < fault.at_ms)
-            .or_else(|| self.views.iter().find(|view| view.at_ms == fault.at_ms))
-    }
-
-    /// After several events, a loss is judged by one that the manifests do not promise to survive,
-    /// if there is one.
-    pub(super) fn set_event(&mut self, event: Event) {
-        let is_unpromised = |earlier: &Event| {
-            self.shards.iter().any(|shard| shard.persistence.promise(*earlier).is_none())
-        };
-        self.event = self.event.filter(is_unpromised).or(Some(event));
-    }
 }
 
 #[cfg(test)]

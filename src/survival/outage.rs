@@ -1,88 +1,123 @@
-//! The one calculation of how long clients could not write. The table, the chart, the steps and
-//! JSON all show its result.
+//! Calculates how long clients could not write.
+//!
+//! This is the only such calculation, so the table, the chart, the steps and JSON all agree.
 
 use super::observation::{Observation, WriteOutcome, Writes};
 use std::ops::Range;
 
-/// A write that takes this long has waited. Clients write at least every 20 ms.
+/// A write that takes this long counts as a wait. Clients write at least every 20 ms.
 pub(super) const WAIT_MS: u64 = 50;
-/// A busy machine causes shorter waits at any time. Their sum would grow with the length of the
-/// run, so only the longest can count.
+/// Waits shorter than this are not added up. A busy machine causes them at any time, so their sum
+/// would grow with the length of the run. Only the longest of them can count.
 const HICCUP_MS: u64 = 500;
 
 /// The time in which one fault kept clients from writing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outage {
-    /// When its first interruption began.
+    /// When the first interruption began.
     pub(crate) from_ms: u64,
-    /// All its interruptions together.
+    /// The total length of all interruptions.
     pub(crate) down_ms: u64,
     /// Writes still failed when the clients stopped.
     pub(crate) is_open: bool,
 }
 
+/// The periods between two acknowledgements in which clients could not write.
+struct Interruptions {
+    /// Periods in which writes failed, or another Redis took over.
+    gaps: Vec<Range<u64>>,
+    /// Periods in which writes only waited.
+    waits: Vec<Range<u64>>,
+}
+
 impl Observation {
-    /// The worst shard's outage, from the interruptions that ended in this window. `None` if a
-    /// shard acknowledged no client's write.
+    /// Returns the worst shard's outage, counting the interruptions that ended in `window`. Returns
+    /// `None` if any shard acknowledged no write.
     pub(crate) fn outage(&self, window: &Range<u64>) -> Option<Outage> {
-        let all: Option<Vec<_>> = self
-            .shards
-            .iter()
-            .map(|shard| of_shard(&shard.writes, window, self.skipped_until_ms))
-            .collect();
-        all?.into_iter().max_by_key(|outage| (outage.is_open, outage.down_ms))
+        let mut outages = Vec::new();
+        for shard in &self.shards {
+            outages.push(shard_outage(&shard.writes, window, self.skipped_until_ms)?);
+        }
+        outages.into_iter().max_by_key(|outage| (outage.is_open, outage.down_ms))
     }
 }
 
-fn of_shard(all: &[Writes], window: &Range<u64>, skipped_until_ms: Option<u64>) -> Option<Outage> {
-    let (mut gaps, mut waits) = interruptions(all);
-    let (acknowledged, last) = (all.iter().rfind(|writes| !has_failed(writes))?, all.last()?);
+/// Returns the outage of one shard; `None` if the shard acknowledged no write.
+fn shard_outage(
+    history: &[Writes],
+    window: &Range<u64>,
+    skipped_until_ms: Option<u64>,
+) -> Option<Outage> {
+    let Interruptions { mut gaps, mut waits } = interruptions(history);
+    let last_acknowledged = history.iter().rfind(|writes| !has_failed(writes))?;
+    let last = history.last()?;
+
     let is_open = has_failed(last) && window.contains(&last.until_ms);
-    gaps.extend(is_open.then_some(acknowledged.until_ms..last.until_ms));
+    if is_open {
+        gaps.push(last_acknowledged.until_ms..last.until_ms);
+    }
     gaps.retain(|gap| window.contains(&gap.end));
-    if let Some((gap, due_ms)) = gaps.last_mut().zip(skipped_until_ms) {
-        gap.end = gap.end.max(due_ms);
+
+    // The run skipped a delay that real clients would have had, so add it to the last gap.
+    if let Some(skipped_until_ms) = skipped_until_ms
+        && let Some(gap) = gaps.last_mut()
+    {
+        gap.end = gap.end.max(skipped_until_ms);
         waits.retain(|wait| !gap.contains(&wait.start));
     }
     waits.retain(|wait| window.contains(&wait.end));
+
     gaps.extend(waits.iter().filter(|wait| length(wait) >= HICCUP_MS).cloned());
-    let together = (
-        gaps.iter().map(length).sum::<u64>(),
-        gaps.iter().map(|gap| gap.start).min().unwrap_or(window.start),
-    );
-    let (down_ms, from_ms) =
-        waits.iter().map(|wait| (length(wait), wait.start)).fold(together, Ord::max);
-    Some(Outage { from_ms, down_ms, is_open })
+    let mut outage = Outage {
+        from_ms: gaps.iter().map(|gap| gap.start).min().unwrap_or(window.start),
+        down_ms: gaps.iter().map(length).sum(),
+        is_open,
+    };
+
+    // A single wait is the outage if it is longer than that total, or as long and later.
+    for wait in &waits {
+        if (length(wait), wait.start) > (outage.down_ms, outage.from_ms) {
+            outage.from_ms = wait.start;
+            outage.down_ms = length(wait);
+        }
+    }
+    Some(outage)
 }
 
-/// The times between two acknowledgements: those in which writes failed or another Redis took over,
-/// and those in which they only waited.
-fn interruptions(all: &[Writes]) -> (Vec<Range<u64>>, Vec<Range<u64>>) {
-    let (mut gaps, mut waits, mut previous, mut failed) =
-        (Vec::new(), Vec::new(), None::<&Writes>, false);
-    for writes in all {
+fn interruptions(history: &[Writes]) -> Interruptions {
+    let mut gaps = Vec::new();
+    let mut waits = Vec::new();
+    let mut last_acknowledged: Option<&Writes> = None;
+    let mut failed_since = false;
+
+    for writes in history {
         if has_failed(writes) {
-            failed = true;
+            failed_since = true;
             continue;
         }
-        let gap = previous
-            .filter(|previous| failed || previous.server != writes.server)
-            .map(|previous| previous.until_ms..writes.from_ms);
-        waits.extend(
-            writes.waits.iter().filter(|wait| gap.is_none() || wait.end > writes.from_ms).cloned(),
-        );
-        gaps.extend(gap);
-        (previous, failed) = (Some(writes), false);
+
+        if let Some(previous) = last_acknowledged
+            && (failed_since || previous.server != writes.server)
+        {
+            gaps.push(previous.until_ms..writes.from_ms);
+            // A wait that ends with the gap is already part of it.
+            waits.extend(writes.waits.iter().filter(|wait| wait.end > writes.from_ms).cloned());
+        } else {
+            waits.extend_from_slice(&writes.waits);
+        }
+
+        last_acknowledged = Some(writes);
+        failed_since = false;
     }
-    (gaps, waits)
+    Interruptions { gaps, waits }
 }
 
 fn has_failed(writes: &Writes) -> bool {
     matches!(writes.outcome, WriteOutcome::Failed(_))
 }
 
-fn length(time: &Range<u64>) -> u64 {
-    time.end.saturating_sub(time.start)
+fn length(period: &Range<u64>) -> u64 {
+    period.end.saturating_sub(period.start)
 }
 
 #[cfg(test)]
@@ -118,7 +153,7 @@ mod tests {
         #[case] down_ms: u64,
     ) {
         assert_eq!(
-            of_shard(writes, &(1000..u64::MAX), skipped),
+            shard_outage(writes, &(1000..u64::MAX), skipped),
             Some(Outage { from_ms: 1000, down_ms, is_open: false })
         );
     }
@@ -127,13 +162,13 @@ mod tests {
     fn it_belongs_to_the_last_fault_before_its_end() {
         let writes = [served(0, 1000, &[]), failed(1020, 5000)];
         assert_eq!(
-            of_shard(&writes, &(1000..2000), None),
+            shard_outage(&writes, &(1000..2000), None),
             Some(Outage { from_ms: 1000, down_ms: 0, is_open: false })
         );
         assert_eq!(
-            of_shard(&writes, &(2000..u64::MAX), None),
+            shard_outage(&writes, &(2000..u64::MAX), None),
             Some(Outage { from_ms: 1000, down_ms: 4000, is_open: true })
         );
-        assert_eq!(of_shard(&writes[1..], &(0..u64::MAX), None), None);
+        assert_eq!(shard_outage(&writes[1..], &(0..u64::MAX), None), None);
     }
 }

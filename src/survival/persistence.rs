@@ -1,5 +1,7 @@
-//! How a running Redis stores its data, and which events the manifests thereby promise that it
-//! survives.
+//! Describes how a running Redis stores its data, and which events that data should survive.
+//!
+//! The manifests imply a guarantee. For example, with a claim and an append-only file, the data
+//! should survive the loss of the pod.
 
 use super::{Event, events::Destroys};
 use crate::manifest::compose::{CONTAINER_LAYER, MISPLACED_VOLUME};
@@ -7,7 +9,7 @@ use k8s_openapi::api::core::v1::{PodSpec, Volume, VolumeMount};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
-/// What holds the data directory.
+/// The kind of storage that holds the data directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Storage {
@@ -24,6 +26,7 @@ pub(crate) enum Storage {
     Container,
 }
 
+/// Where one Redis keeps its data, and which files it writes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Persistence {
@@ -31,9 +34,10 @@ pub(crate) struct Persistence {
     pub(crate) storage: Storage,
     /// The name of the pod's volume that holds the directory.
     pub(crate) volume: Option<String>,
-    /// What outlives the pod and holds the directory: `claim data-redis-0`, `hostPath /srv/redis`.
+    /// The storage that holds the directory, if it outlives the pod: `claim data-redis-0` or
+    /// `hostPath /srv/redis`.
     pub(crate) source: Option<String>,
-    /// The `PersistentVolume` of the manifests that its claim has bound, if that is a hostPath
+    /// The `PersistentVolume` of the manifests that the claim is bound to, if that is a hostPath
     /// without node affinity.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) host_volume: Option<String>,
@@ -48,73 +52,36 @@ pub(crate) struct Persistence {
 }
 
 impl Persistence {
-    /// Reads it from a pod and from the settings of the Redis in `container`.
+    /// Describes the Redis in `container` of a pod. `setting` returns the value of a Redis setting.
     pub(super) fn of(pod: &PodSpec, container: &str, setting: impl Fn(&str) -> String) -> Self {
         let directory = setting("dir");
-        let containers = pod
-            .containers
-            .iter()
-            .chain(pod.init_containers.iter().flatten())
-            .filter(|candidate| candidate.name == container);
-        let mounts: Vec<&VolumeMount> =
-            containers.flat_map(|container| container.volume_mounts.iter().flatten()).collect();
-        let storage_of = |mount: &VolumeMount| {
-            pod.volumes
-                .iter()
-                .flatten()
-                .find(|volume| volume.name == mount.name)
-                .map_or(Storage::OtherVolume, storage)
-        };
-        let above =
-            mounts.iter().filter(|mount| Path::new(&directory).starts_with(&mount.mount_path));
-        let innermost = above.max_by_key(|mount| Path::new(&mount.mount_path).components().count());
-        let storage = match innermost {
-            Some(mount) => storage_of(mount),
-            None if mounts.iter().any(|mount| {
-                storage_of(mount) == Storage::Claim && mount.read_only != Some(true)
-            }) =>
-            {
+        let mounts = container_mounts(pod, container);
+        let data_mount = innermost_mount(&mounts, &directory);
+
+        let storage = match data_mount {
+            Some(mount) => mounted_storage(pod, mount),
+            None if mounts.iter().any(|mount| is_writable_claim(pod, mount)) => {
                 Storage::BesideClaim
             }
             None => Storage::Container,
         };
-        let on_sigterm =
-            |flag: &str| setting("shutdown-on-sigterm").split_whitespace().any(|word| word == flag);
-        let volume = innermost.and_then(|mount| {
-            pod.volumes.iter().flatten().find(|volume| volume.name == mount.name)
-        });
-        let claim = volume.and_then(|volume| {
-            Some(format!("claim {}", volume.persistent_volume_claim.as_ref()?.claim_name))
-        });
-        let within = innermost.map(|mount| {
-            let sub_path = Path::new(
-                mount.sub_path.as_ref().or(mount.sub_path_expr.as_ref()).map_or("", String::as_str),
-            );
-            let below =
-                Path::new(&directory).strip_prefix(&mount.mount_path).unwrap_or(Path::new(""));
-            Path::new("/")
-                .join(sub_path)
-                .join(below)
-                .components()
-                .collect::<PathBuf>()
-                .display()
-                .to_string()
-        });
+        let data_volume = data_mount.and_then(|mount| mounted_volume(pod, mount));
+        let within = data_mount.map(|mount| path_within_volume(mount, &directory));
+
         Self {
-            source: claim
-                .or_else(|| Some(format!("hostPath {}", volume?.host_path.as_ref()?.path))),
-            host_volume: None,
-            within: within.unwrap_or_default(),
-            volume: innermost.map(|mount| mount.name.clone()),
-            has_misplaced_volume: mounts.iter().any(|mount| mount.name == MISPLACED_VOLUME),
             directory,
             storage,
+            volume: data_mount.map(|mount| mount.name.clone()),
+            source: data_volume.and_then(durable_source),
+            host_volume: None,
+            within: within.unwrap_or_default(),
+            has_misplaced_volume: mounts.iter().any(|mount| mount.name == MISPLACED_VOLUME),
             append_only: setting("appendonly") == "yes",
-            snapshots: on_sigterm("save") || !setting("save").is_empty() && !on_sigterm("nosave"),
+            snapshots: saves_on_sigterm(&setting),
         }
     }
 
-    /// The name of the claim that holds the directory.
+    /// Returns the name of the claim that holds the directory.
     pub(super) fn claim(&self) -> Option<&str> {
         self.source.as_deref()?.strip_prefix("claim ")
     }
@@ -124,39 +91,109 @@ impl Persistence {
         self.storage == Storage::HostPath || self.host_volume.is_some()
     }
 
-    /// Why the data should survive the event; `None` if the manifests make no such promise.
+    /// Returns why the data should survive the event; `None` if the manifests do not guarantee it.
     pub(crate) fn promise(&self, event: Event) -> Option<String> {
-        let storage = match self.storage {
-            // The change that moves the data to its claim cannot keep it.
-            Storage::BesideClaim if event.changes_manifests() => return None,
-            Storage::Claim | Storage::BesideClaim => "a claim is mounted",
-            _ if self.has_misplaced_volume && !event.changes_manifests() => "a volume is mounted",
-            Storage::Container => return None,
-            _ if self.volume.as_deref() == Some(CONTAINER_LAYER) && event.spec().graceful => {
-                return None;
-            }
-            _ if event.spec().destroys == Destroys::Container => {
-                "a volume of the pod holds the data"
-            }
-            _ => return None,
-        };
-        let file = match (self.append_only, self.snapshots) {
-            (true, _) => "the append-only file is on",
-            (false, true) if event.spec().graceful => "a snapshot is saved at an orderly end",
-            (false, _) => return None,
+        let storage = self.storage_guarantee(event)?;
+        let file = if self.append_only {
+            "the append-only file is on"
+        } else if self.snapshots && event.spec().graceful {
+            "a snapshot is saved at an orderly end"
+        } else {
+            return None;
         };
         Some(format!("{storage} and {file}"))
     }
+
+    /// Returns why the data directory should survive the event; `None` if it need not.
+    fn storage_guarantee(&self, event: Event) -> Option<&'static str> {
+        // The upgrade that moves the data directory to its claim cannot keep the data.
+        if self.storage == Storage::BesideClaim && event.changes_manifests() {
+            return None;
+        }
+        if matches!(self.storage, Storage::Claim | Storage::BesideClaim) {
+            return Some("a claim is mounted");
+        }
+        if self.has_misplaced_volume && !event.changes_manifests() {
+            return Some("a volume is mounted");
+        }
+
+        if self.storage == Storage::Container {
+            return None;
+        }
+        if self.volume.as_deref() == Some(CONTAINER_LAYER) && event.spec().graceful {
+            return None;
+        }
+        let keeps_pod_volumes = event.spec().destroys == Destroys::Container;
+        keeps_pod_volumes.then_some("a volume of the pod holds the data")
+    }
 }
 
-fn storage(volume: &Volume) -> Storage {
+/// Returns the mounts of the container or init container with this name.
+fn container_mounts<'p>(pod: &'p PodSpec, name: &str) -> Vec<&'p VolumeMount> {
+    let containers = pod.containers.iter().chain(pod.init_containers.iter().flatten());
+    containers
+        .filter(|container| container.name == name)
+        .flat_map(|container| container.volume_mounts.iter().flatten())
+        .collect()
+}
+
+/// Returns the mount with the deepest path that contains `directory`.
+fn innermost_mount<'p>(mounts: &[&'p VolumeMount], directory: &str) -> Option<&'p VolumeMount> {
+    mounts
+        .iter()
+        .copied()
+        .filter(|mount| Path::new(directory).starts_with(&mount.mount_path))
+        .max_by_key(|mount| Path::new(&mount.mount_path).components().count())
+}
+
+fn mounted_volume<'p>(pod: &'p PodSpec, mount: &VolumeMount) -> Option<&'p Volume> {
+    pod.volumes.iter().flatten().find(|volume| volume.name == mount.name)
+}
+
+fn mounted_storage(pod: &PodSpec, mount: &VolumeMount) -> Storage {
+    let Some(volume) = mounted_volume(pod, mount) else { return Storage::OtherVolume };
     match &volume.empty_dir {
-        Some(empty) if empty.medium.as_deref() == Some("Memory") => Storage::Memory,
+        Some(empty_dir) if empty_dir.medium.as_deref() == Some("Memory") => Storage::Memory,
         Some(_) => Storage::EmptyDir,
         None if volume.persistent_volume_claim.is_some() => Storage::Claim,
         None if volume.host_path.is_some() => Storage::HostPath,
         None => Storage::OtherVolume,
     }
+}
+
+fn is_writable_claim(pod: &PodSpec, mount: &VolumeMount) -> bool {
+    mounted_storage(pod, mount) == Storage::Claim && mount.read_only != Some(true)
+}
+
+/// Describes the claim or hostPath behind a volume; `None` for any other kind of volume.
+fn durable_source(volume: &Volume) -> Option<String> {
+    if let Some(claim) = &volume.persistent_volume_claim {
+        return Some(format!("claim {}", claim.claim_name));
+    }
+    let host_path = volume.host_path.as_ref()?;
+    Some(format!("hostPath {}", host_path.path))
+}
+
+/// Returns the path of `directory` from the root of the mounted volume, including any `subPath`.
+fn path_within_volume(mount: &VolumeMount, directory: &str) -> String {
+    let sub_path = mount.sub_path.as_deref().or(mount.sub_path_expr.as_deref()).unwrap_or("");
+    let below_mount = Path::new(directory).strip_prefix(&mount.mount_path).unwrap_or(Path::new(""));
+
+    let joined = Path::new("/").join(sub_path).join(below_mount);
+    let normalized: PathBuf = joined.components().collect();
+    normalized.display().to_string()
+}
+
+/// Whether Redis saves a snapshot when it gets SIGTERM.
+fn saves_on_sigterm(setting: &impl Fn(&str) -> String) -> bool {
+    let flags = setting("shutdown-on-sigterm");
+    let has_flag = |flag: &str| flags.split_whitespace().any(|word| word == flag);
+    if has_flag("save") {
+        return true;
+    }
+
+    let has_save_points = !setting("save").is_empty();
+    has_save_points && !has_flag("nosave")
 }
 
 #[cfg(test)]

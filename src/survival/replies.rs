@@ -4,22 +4,22 @@ use super::view::{ClusterNode, Monitor, Redis};
 use crate::survival::traffic::{Answer, Reply, Value};
 use std::collections::BTreeMap;
 
-/// A field of `INFO`.
+/// Returns the value of a field of `INFO`.
 pub(crate) fn field<'i>(info: &'i str, name: &str) -> Option<&'i str> {
     info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).map(str::trim)
 }
 
-/// The items of an array reply; none for any other reply.
+/// Returns the items of an array reply, or an empty slice for any other reply.
 pub(super) fn items(reply: &Reply) -> &[Value] {
     if let Answer::Value(Value::Array(items)) = &reply.answer { items } else { &[] }
 }
 
-/// An array of names and values in turn.
+/// Converts an array of alternating names and values to a map.
 pub(super) fn pairs(items: &[Value]) -> BTreeMap<String, String> {
     items.chunks_exact(2).filter_map(|pair| pair[0].text().zip(pair[1].text())).collect()
 }
 
-/// The entries of `SENTINEL MASTERS`, `SLAVES` or `SENTINELS`.
+/// Returns the entries of a reply to `SENTINEL MASTERS`, `SLAVES` or `SENTINELS`.
 pub(super) fn entries(reply: &Reply) -> impl Iterator<Item = BTreeMap<String, String>> {
     items(reply).iter().filter_map(Value::array).map(pairs)
 }
@@ -39,58 +39,51 @@ pub(super) fn replication(info: &str) -> Redis {
 }
 
 /// Parses `ROLE`, for a Redis that does not offer `INFO`.
-pub(super) fn role(role: &[Value]) -> Redis {
-    let text = |index: usize| role.get(index).and_then(Value::text);
+///
+/// A master replies `master, offset, replicas`. A replica replies
+/// `slave, host, port, link state, offset`.
+pub(super) fn role(items: &[Value]) -> Redis {
+    let text = |index: usize| items.get(index).and_then(Value::text);
     let is_replica = text(0).as_deref() == Some("slave");
-    let offset = role
-        .get(if is_replica { 4 } else { 1 })
-        .and_then(Value::int)
-        .and_then(|offset| offset.try_into().ok())
-        .unwrap_or(0);
+    let offset_index = if is_replica { 4 } else { 1 };
+    let offset = items.get(offset_index).and_then(Value::int);
+
     Redis {
-        follows: text(1).filter(|_| is_replica),
+        follows: if is_replica { text(1) } else { None },
         link_up: text(3).as_deref() == Some("connected"),
-        offset,
+        offset: offset.and_then(|offset| u64::try_from(offset).ok()).unwrap_or(0),
         ..Redis::default()
     }
 }
 
 /// Parses `CLUSTER NODES`. A link that is down becomes the flag `disconnected`.
 pub(super) fn cluster_nodes(text: &str) -> Vec<ClusterNode> {
-    let range = |word: &&str| {
-        let (first, last) = word.split_once('-').unwrap_or((word, word));
-        first.parse().ok().zip(last.parse().ok()).filter(|(first, last)| first <= last)
-    };
-    let node = |line: &str| {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let [id, address, flags, _, _, _, epoch, link, slots @ ..] = &words[..] else {
-            return None;
-        };
-        Some(ClusterNode {
-            id: (*id).into(),
-            ip: address.split('@').next()?.rsplit_once(':')?.0.into(),
-            flags: if *link == "connected" { (*flags).into() } else { format!("{flags},{link}") },
-            epoch: epoch.parse().ok()?,
-            slots: slots.iter().filter_map(range).collect(),
-        })
-    };
-    text.lines().filter_map(node).collect()
+    text.lines().filter_map(cluster_node).collect()
 }
 
-/// Whether a Sentinel reaches this replica or peer.
-///
-/// Sentinels learn of each other through the master, and flag a new peer only after
-/// `down-after-milliseconds`. Until its first reply, the unanswered ping and the "last reply" both
-/// date from its discovery.
-fn is_reachable(entry: &BTreeMap<String, String>) -> bool {
-    const SAME_MOMENT_MS: u64 = 10;
-    let age = |name: &str| entry.get(name).and_then(|ms| ms.parse::<u64>().ok()).unwrap_or(0);
-    let (ping, reply) = (age("last-ping-sent"), age("last-ok-ping-reply"));
-    let has_replied = ping == 0 || reply > ping + SAME_MOMENT_MS;
-    has_replied
-        && entry
-            .get("flags")
-            .is_some_and(|flags| !flags.contains("s_down") && !flags.contains("disconnected"))
+fn cluster_node(line: &str) -> Option<ClusterNode> {
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let [id, address, flags, _master, _ping, _pong, epoch, link, slots @ ..] = &words[..] else {
+        return None;
+    };
+
+    // The address has the form `ip:port@bus-port`.
+    let (ip, _port) = address.split('@').next()?.rsplit_once(':')?;
+    Some(ClusterNode {
+        id: (*id).into(),
+        ip: ip.into(),
+        flags: if *link == "connected" { (*flags).into() } else { format!("{flags},{link}") },
+        epoch: epoch.parse().ok()?,
+        slots: slots.iter().copied().filter_map(slot_range).collect(),
+    })
+}
+
+/// Parses `0-5460`, or a single slot such as `7`, into the first and the last slot.
+fn slot_range(word: &str) -> Option<(u16, u16)> {
+    let (first, last) = word.split_once('-').unwrap_or((word, word));
+    let first: u16 = first.parse().ok()?;
+    let last: u16 = last.parse().ok()?;
+    (first <= last).then_some((first, last))
 }
 
 /// Combines an entry of `SENTINEL MASTERS` with that master's replicas and Sentinels.
@@ -100,16 +93,12 @@ pub(super) fn monitor(
     sentinels: &Reply,
 ) -> Monitor {
     let text = |name: &str| master.get(name).cloned().unwrap_or_default();
-    let number = |name| text(name).parse().unwrap_or(0);
-    let reachable = |reply| {
-        entries(reply).filter(is_reachable).filter_map(|mut entry| entry.remove("runid")).collect()
-    };
+    let number = |name: &str| entry_number(master, name).unwrap_or(0);
+
     let peers = entries(replicas).chain(entries(sentinels)).filter(is_reachable);
-    let silence = |entry: &BTreeMap<String, String>| {
-        entry.get("last-ok-ping-reply").and_then(|ms| ms.parse().ok()).unwrap_or(u64::MAX)
-    };
+    let longest_silence_ms = peers.map(|peer| silence_ms(&peer)).fold(silence_ms(master), u64::max);
+
     Monitor {
-        longest_silence_ms: peers.map(|peer| silence(&peer)).fold(silence(master), u64::max),
         name: text("name"),
         host: text("ip"),
         run_id: text("runid"),
@@ -120,9 +109,40 @@ pub(super) fn monitor(
         failover_timeout_ms: number("failover-timeout"),
         other_sentinels: number("num-other-sentinels"),
         replicas: number("num-slaves"),
-        reachable_sentinels: reachable(sentinels),
-        reachable_replicas: reachable(replicas),
+        reachable_sentinels: reachable_ids(sentinels),
+        reachable_replicas: reachable_ids(replicas),
+        longest_silence_ms,
     }
+}
+
+/// Returns the run ids of the reachable servers in a reply to `SENTINEL SLAVES` or `SENTINELS`.
+fn reachable_ids(reply: &Reply) -> Vec<String> {
+    entries(reply).filter(is_reachable).filter_map(|mut entry| entry.remove("runid")).collect()
+}
+
+/// Whether a Sentinel reaches this replica or peer.
+///
+/// Sentinels learn of each other through the master, and flag a new peer only after
+/// `down-after-milliseconds`. Until its first reply, the unanswered ping and the "last reply" both
+/// date from its discovery.
+fn is_reachable(entry: &BTreeMap<String, String>) -> bool {
+    const SAME_MOMENT_MS: u64 = 10;
+
+    let ping_age_ms = entry_number(entry, "last-ping-sent").unwrap_or(0);
+    let reply_age_ms = entry_number(entry, "last-ok-ping-reply").unwrap_or(0);
+    let has_replied = ping_age_ms == 0 || reply_age_ms > ping_age_ms + SAME_MOMENT_MS;
+
+    let Some(flags) = entry.get("flags") else { return false };
+    has_replied && !flags.contains("s_down") && !flags.contains("disconnected")
+}
+
+/// Returns the time since the server last answered the Sentinel's ping, or `u64::MAX` if unknown.
+fn silence_ms(entry: &BTreeMap<String, String>) -> u64 {
+    entry_number(entry, "last-ok-ping-reply").unwrap_or(u64::MAX)
+}
+
+fn entry_number(entry: &BTreeMap<String, String>, name: &str) -> Option<u64> {
+    entry.get(name)?.parse().ok()
 }
 
 #[cfg(test)]

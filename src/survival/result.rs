@@ -1,26 +1,26 @@
-//! What the checker makes of an observation.
+//! The results of checking an observation: the fate of the data, and the symptoms that were found.
 
 use super::view::Problem;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt};
 
-/// What became of the acknowledged writes, from best to worst.
+/// The outcome for the acknowledged writes, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fate {
-    /// Every one is there.
+    /// All acknowledged writes are kept.
     Keeps,
-    /// Redis is down until its node or its master returns; then every one is there.
+    /// Redis is down until its node or its master returns. All writes are kept.
     Waits,
     /// The event was not tried; the report gives the reason.
     NotTried,
-    /// Some or all are gone.
+    /// Some or all acknowledged writes are lost.
     Loses,
-    /// Redis did not come up, or not again.
+    /// Redis did not start, or did not start again after the event.
     NeverStarts,
 }
 
-/// As in JSON: `never-starts`.
+/// Writes the same name as in JSON: `never-starts`.
 impl fmt::Display for Fate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.serialize(f)
@@ -35,7 +35,7 @@ pub enum Severity {
     Warning,
     /// Something could not be tested. Exit code 4.
     Untested,
-    /// The manifests do not do what they set out to do. Exit code 1.
+    /// The manifests do not do what they are meant to do. Exit code 1.
     Error,
 }
 
@@ -46,12 +46,12 @@ pub enum Severity {
 pub struct InFlight {
     /// Writes that Redis acknowledged.
     pub acknowledged: usize,
-    /// Those of them that are missing.
+    /// Acknowledged writes that are missing.
     pub lost: usize,
     /// The longest stretch of lost writes, in milliseconds.
     pub lost_ms: u64,
-    /// What allows this loss: `asynchronous replication`. `None` if nothing is lost or the loss
-    /// exceeds what the settings allow.
+    /// The reason why this loss is allowed, such as `asynchronous replication`. `None` if nothing
+    /// is lost or the loss exceeds what the settings allow.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub allowed_by: Option<String>,
 }
@@ -61,14 +61,14 @@ pub struct InFlight {
 #[serde(default)]
 #[non_exhaustive]
 pub struct Failover {
-    /// `redis-0 is frozen`.
+    /// A description of the fault, such as `redis-0 is frozen`.
     pub fault: String,
     /// The old master's pod.
     pub old_master: String,
     /// The pod that took over, if one did.
     pub new_master: Option<String>,
-    /// How long clients could not write, in milliseconds. `None` if they did not recover, or only
-    /// with the old master.
+    /// How long clients could not write, in milliseconds. `None` if they did not recover, or
+    /// recovered only when the old master returned.
     pub down_ms: Option<u64>,
     /// Acknowledged writes that this fault lost.
     pub lost: usize,
@@ -78,7 +78,7 @@ pub struct Failover {
     pub rejoined: bool,
 }
 
-/// What applying the old manifests again did after an upgrade.
+/// The result of applying the old manifests again after an upgrade.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -93,6 +93,7 @@ pub struct Rollback {
 /// The result of one event.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Checked {
+    /// The worst fate in `pods`.
     pub(crate) fate: Fate,
     pub(crate) pods: BTreeMap<String, Fate>,
     pub(crate) acknowledged: usize,
@@ -104,7 +105,7 @@ pub(crate) struct Checked {
     pub(crate) symptoms: Vec<Symptom>,
     /// Why the observation gives no verdict.
     pub(crate) undecided: Option<String>,
-    /// The reason is a stall of the machine.
+    /// There is no verdict because the machine stalled.
     pub(crate) stalled: bool,
 }
 
@@ -113,16 +114,16 @@ pub(crate) struct Checked {
 pub(crate) struct Symptom {
     pub(crate) kind: SymptomKind,
     pub(crate) severity: Severity,
-    /// What was seen, without a cause.
+    /// A description of the symptom, without its cause.
     pub(crate) text: String,
 }
 
-/// The numbers are indices into the lists of the observation.
+/// The kinds of symptoms. Each `usize` is an index into the matching list of the observation.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum SymptomKind {
     /// The deployment had this problem before any fault.
     Unhealthy(Problem),
-    /// It still had this problem when its timeouts were over.
+    /// The deployment still had this problem when its timeouts had expired.
     NotRecovered(Problem),
     /// Writes made before the event are missing.
     Lost {
@@ -134,7 +135,7 @@ pub(crate) enum SymptomKind {
         shard: usize,
         two_masters: bool,
     },
-    /// The master stayed away and no replica was promoted.
+    /// The master stayed down and no replica was promoted.
     NotPromoted {
         fault: usize,
     },
@@ -144,7 +145,7 @@ pub(crate) enum SymptomKind {
         fault: usize,
         pod: String,
     },
-    /// A Sentinel does not count the members that there are. Only a step asks for that.
+    /// A Sentinel's count of the members is wrong. Only a scenario step checks this.
     Miscounts,
     /// A Service leads writers to replicas.
     ReadOnlyService {
@@ -163,7 +164,7 @@ pub(crate) enum SymptomKind {
     Limit(Limit),
     /// The run had to form the Redis Cluster.
     ClusterNotFormed,
-    /// A node for which the result was to stand is not in the Cluster.
+    /// A node that the result was meant to cover is not in the Redis Cluster.
     OutsideCluster {
         node: usize,
     },
@@ -177,11 +178,11 @@ pub(crate) enum SymptomKind {
     },
 }
 
-/// What a full data set, or a full volume, runs into.
+/// The limit that Redis hits with a full data set or a full volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Limit {
     Memory,
-    /// A save failed, and the volume had space.
+    /// A save failed although the volume had space.
     Save,
     Claim,
     GracePeriod,

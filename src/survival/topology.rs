@@ -1,17 +1,20 @@
-//! Reads the topology from a view: who is master, and what keeps the deployment from being healthy.
+//! Works out from one poll which Redis is master, and which problems keep the deployment from being
+//! healthy.
 
-use super::view::{Member, Monitor, Problem, ProblemKind, Redis, State, Topology, View};
+use super::view::{
+    ClusterNode, Member, Monitor, Problem, ProblemKind, Redis, State, Topology, View,
+};
 use std::collections::BTreeSet;
 
-/// The hash slots of a Redis Cluster.
+/// The number of hash slots of a Redis Cluster.
 pub(super) const SLOTS: usize = 16384;
 
-/// What a healthy deployment has.
+/// The shape that the deployment has when it is healthy.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Expected {
     /// Workload, container and number of pods.
     pub(crate) pods: Vec<(String, String, usize)>,
-    /// `None` until the deployment has started.
+    /// The number of masters; `None` until the deployment has started.
     pub(crate) masters: Option<usize>,
     /// The readiness probe passes on masters only, which keeps replicas out of the Service.
     pub(crate) unready_replicas: bool,
@@ -21,8 +24,8 @@ pub(crate) struct Expected {
 }
 
 impl Expected {
-    /// Whether the manifests put another replica between the two, and it is still there. Sentinels
-    /// discover only the master's own replicas.
+    /// Whether the manifests put another replica between `replica` and `master`, and that chain
+    /// still exists. Sentinels discover only the master's direct replicas.
     fn is_chained(&self, replica: &Member, master: &Member) -> bool {
         let host = replica.redis().and_then(|redis| redis.follows.as_deref()).unwrap_or_default();
         let is_service_of_master = master.workload.rsplit('/').next() == Some(host);
@@ -56,33 +59,48 @@ impl Problem {
 }
 
 impl Redis {
-    /// Whether it is linked to this master. The link to a master that vanished counts as up until
-    /// `repl-timeout`.
+    /// Whether this replica is linked to `master`. The link's status alone is not enough, because
+    /// the link to a master that vanished counts as up until `repl-timeout`.
     pub(crate) fn is_synced_with(&self, master: &Self) -> bool {
         self.link_up && self.replication_id == master.replication_id
     }
 
-    fn slots(&self) -> usize {
-        self.myself()
-            .into_iter()
-            .flat_map(|node| &node.slots)
-            .map(|(first, last)| usize::from(last - first) + 1)
-            .sum()
+    fn slot_count(&self) -> usize {
+        let Some(node) = self.myself() else { return 0 };
+        node.slots.iter().map(|(first, last)| usize::from(last - first) + 1).sum()
+    }
+}
+
+impl ClusterNode {
+    fn is_up(&self) -> bool {
+        const DOWN_FLAGS: [&str; 5] = ["fail", "fail?", "handshake", "noaddr", "disconnected"];
+        !self.flags.split(',').any(|flag| DOWN_FLAGS.contains(&flag))
+    }
+
+    fn is_replica(&self) -> bool {
+        self.flags.contains("slave")
     }
 }
 
 impl Monitor {
+    /// Whether this Sentinel and those that it reaches have enough votes for a failover.
     pub(crate) fn has_majority(&self) -> bool {
         self.reachable_sentinels.len() as u64 + 1 >= self.votes_needed()
     }
+
+    /// Whether the replica has a known run id that this Sentinel does not reach.
+    fn misses_replica(&self, replica: &Member) -> bool {
+        replica.run_id.as_ref().is_some_and(|id| !self.reachable_replicas.contains(id))
+    }
 }
 
-/// The time that this many elections may take. A Sentinel tries again after twice
-/// `failover-timeout`.
+/// Returns the time that this many attempts at an election may take. A Sentinel tries again after
+/// twice `failover-timeout`.
 pub(crate) fn election_ms(down_after_ms: u64, failover_timeout_ms: u64, attempts: u64) -> u64 {
     down_after_ms + 2 * failover_timeout_ms * (attempts - 1)
 }
 
+// The roles of the members.
 impl View {
     pub(crate) fn topology(&self) -> Topology {
         if self.redis().any(|(_, redis)| !redis.cluster.is_empty()) {
@@ -98,12 +116,12 @@ impl View {
         }
     }
 
-    /// How many Sentinels name this Redis as master.
+    /// Returns how many Sentinels name this Redis as master.
     pub(crate) fn votes(&self, member: &Member) -> usize {
         self.monitors().filter(|(_, monitor)| monitor.names(member)).count()
     }
 
-    /// The replicas that are in sync with this master.
+    /// Returns the replicas that are in sync with this master.
     pub(crate) fn replicas_of<'v>(
         &'v self,
         master: &'v Member,
@@ -113,43 +131,43 @@ impl View {
         })
     }
 
-    /// The master that counts if there are several: the one that most Sentinels name, then the one
-    /// that most replicas follow.
+    /// Returns the master, or the master of `slot` if one is given. If there are several, it
+    /// returns the one that ranks highest.
     pub(crate) fn master(&self, slot: Option<u16>) -> Option<&Member> {
-        let masters = self.masters().filter(|(_, redis)| slot.is_none_or(|slot| redis.owns(slot)));
-        let rank = |(member, redis): &(&Member, &Redis)| {
-            (
-                self.votes(member),
-                redis.refuses.is_none(),
-                self.replicas_of(member).count(),
-                !member.terminating,
-                member.ready,
-            )
-        };
-        masters.max_by_key(rank).map(|(member, _)| member)
+        self.masters()
+            .filter(|(_, redis)| slot.is_none_or(|slot| redis.owns(slot)))
+            .max_by_key(|(member, redis)| self.master_rank(member, redis))
+            .map(|(member, _)| member)
     }
 
-    /// The masters that have taken over from the pod `old`: most of the Sentinels that answer name
-    /// them, if there are Sentinels.
+    /// Returns the sort key for competing masters. The votes of Sentinels matter most.
+    fn master_rank(&self, member: &Member, redis: &Redis) -> (usize, bool, usize, bool, bool) {
+        let accepts_writes = redis.refuses.is_none();
+        let replicas = self.replicas_of(member).count();
+        (self.votes(member), accepts_writes, replicas, !member.terminating, member.ready)
+    }
+
+    /// Returns the masters that have taken over from the pod `old`.
     pub(crate) fn successors<'v>(&'v self, old: &'v str) -> impl Iterator<Item = &'v Member> {
-        let is_elected = |member: &Member| {
-            self.topology() != Topology::Sentinel
-                || self.votes(member) > self.sentinels().count() / 2
-        };
         self.masters()
             .map(|(member, _)| member)
-            .filter(move |member| member.pod != old && is_elected(member))
+            .filter(move |member| member.pod != old && self.is_elected(member))
     }
 
-    /// Whether one readiness probe passes on the master and on none of its replicas.
+    /// Whether most of the Sentinels that answer name this master. Always true without Sentinels.
+    fn is_elected(&self, master: &Member) -> bool {
+        self.topology() != Topology::Sentinel || self.votes(master) > self.sentinels().count() / 2
+    }
+
+    /// Whether the same readiness probe passes on the master and on none of its replicas.
     pub(super) fn has_only_master_ready(&self) -> bool {
-        self.master(None).is_some_and(|master| {
-            let mut replicas = self.replicas().peekable();
-            master.ready
-                && replicas.peek().is_some()
-                && replicas.all(|(member, redis)| {
-                    member.workload == master.workload && !member.ready && redis.link_up
-                })
+        let Some(master) = self.master(None) else { return false };
+        if !master.ready || self.replicas().next().is_none() {
+            return false;
+        }
+
+        self.replicas().all(|(replica, redis)| {
+            replica.workload == master.workload && !replica.ready && redis.link_up
         })
     }
 
@@ -158,211 +176,258 @@ impl View {
         self.masters().filter(|(_, redis)| redis.refuses.is_none()).count() > shards
     }
 
-    /// A Sentinel that is replacing its master and has the votes and a replica to do so.
+    /// Returns the report of a Sentinel that is replacing its master, and has the votes and a
+    /// replica to do so.
     pub(super) fn pending_election(&self) -> Option<&Monitor> {
-        let is_candidate = |id: &String| {
-            self.redis()
-                .any(|(member, redis)| member.run_id.as_ref() == Some(id) && !redis.never_promoted)
-        };
-        self.monitors().map(|(_, monitor)| monitor).find(|monitor| {
-            (monitor.flags.contains("o_down") || monitor.flags.contains("failover_in_progress"))
-                && monitor.has_majority()
-                && monitor.reachable_replicas.iter().any(is_candidate)
-        })
+        self.monitors()
+            .map(|(_, monitor)| monitor)
+            .find(|monitor| self.can_complete_failover(monitor))
     }
 
-    /// What is wrong, the most basic first. A healthy deployment has all pods ready, one writable
-    /// master per shard, and all replicas in sync.
+    fn can_complete_failover(&self, monitor: &Monitor) -> bool {
+        let is_failing_over =
+            monitor.flags.contains("o_down") || monitor.flags.contains("failover_in_progress");
+        is_failing_over
+            && monitor.has_majority()
+            && monitor.reachable_replicas.iter().any(|run_id| self.is_promotable(run_id))
+    }
+
+    fn is_promotable(&self, run_id: &str) -> bool {
+        self.redis().any(|(member, redis)| {
+            member.run_id.as_deref() == Some(run_id) && !redis.never_promoted
+        })
+    }
+}
+
+// The health of the deployment.
+impl View {
+    /// Returns all problems, the most basic first. A healthy deployment has all pods ready, one
+    /// writable master per shard, and all replicas in sync.
     pub(crate) fn problems(&self, expected: &Expected) -> Vec<Problem> {
-        let mut problems = self.pod_problems(expected);
+        let mut problems: Vec<Problem> =
+            self.members.iter().filter_map(|member| self.pod_problem(member, expected)).collect();
+        problems.extend(self.missing_pods(expected));
+
         if self.redis().next().is_some() {
-            problems.extend(self.master_problems(expected));
-            problems.extend(
-                self.redis().filter_map(|(member, redis)| self.link_problem(member, redis)),
-            );
+            problems.extend(self.write_refusals());
+            problems.extend(self.master_count_problem(expected));
+            for (member, redis) in self.redis() {
+                problems.extend(self.link_problem(member, redis));
+            }
             problems.extend(self.sentinel_problems(expected));
         }
+
         problems.sort_by_key(|problem| problem.kind);
         problems
     }
 
-    fn pod_problems(&self, expected: &Expected) -> Vec<Problem> {
-        let of_member = |member: &Member| {
-            let is_replica = || {
-                self.replicas().any(|(replica, redis)| replica.uid == member.uid && redis.link_up)
-            };
-            let (kind, text) = match &member.state {
-                _ if member.terminating => {
-                    (ProblemKind::NotReady, format!("{} is terminating", member.pod))
-                }
-                State::Crashing(_) | State::Broken(_) => (ProblemKind::Crash, member.to_string()),
-                State::Protected => (ProblemKind::Protected, member.to_string()),
-                State::Unschedulable(_) => (ProblemKind::Unschedulable, member.to_string()),
-                State::Silent(_) | State::Unscheduled => {
-                    (ProblemKind::NotReady, member.to_string())
-                }
-                _ if member.ready || expected.unready_replicas && is_replica() => return None,
-                _ => (ProblemKind::NotReady, format!("{} is not ready", member.pod)),
-            };
-            Some(Problem::of(kind, member, text))
+    /// Returns why this member is not up; `None` if it is.
+    fn pod_problem(&self, member: &Member, expected: &Expected) -> Option<Problem> {
+        if member.terminating {
+            let text = format!("{} is terminating", member.pod);
+            return Some(Problem::of(ProblemKind::NotReady, member, text));
+        }
+
+        let kind = match &member.state {
+            State::Crashing(_) | State::Broken(_) => ProblemKind::Crash,
+            State::Protected => ProblemKind::Protected,
+            State::Unschedulable(_) => ProblemKind::Unschedulable,
+            State::Silent(_) | State::Unscheduled => ProblemKind::NotReady,
+            State::Redis(_) | State::Sentinel(_) => {
+                return self.readiness_problem(member, expected);
+            }
         };
-        let of_workload = |(workload, container, wanted): &(String, String, usize)| {
-            let pods = self
-                .members
-                .iter()
-                .filter(|member| member.workload == *workload && member.container == *container);
-            let pods = pods.map(|member| &member.uid).collect::<BTreeSet<_>>().len();
-            let owner = Member {
-                workload: workload.clone(),
-                container: container.clone(),
-                ..Member::default()
-            };
-            (pods < *wanted).then(|| {
-                Problem::of(
-                    ProblemKind::MissingPod,
-                    &owner,
-                    format!("{workload} has {pods} of {wanted} pods"),
-                )
-            })
-        };
-        self.members
-            .iter()
-            .filter_map(of_member)
-            .chain(expected.pods.iter().filter_map(of_workload))
-            .collect()
+        Some(Problem::of(kind, member, member.to_string()))
     }
 
-    fn master_problems(&self, expected: &Expected) -> Vec<Problem> {
-        let names: Vec<&str> = self.masters().map(|(member, _)| member.pod.as_str()).collect();
-        let monitored =
-            self.monitors().map(|(_, monitor)| &monitor.name).collect::<BTreeSet<_>>().len();
-        let (found, wanted) = match self.topology() {
-            Topology::Cluster => (self.masters().map(|(_, redis)| redis.slots()).sum(), SLOTS),
-            Topology::Sentinel => (names.len(), monitored.max(1)),
-            _ => (names.len(), expected.masters.unwrap_or(names.len()).max(1)),
-        };
-        let refusing = self.masters().filter(|(_, redis)| redis.refuses.is_some());
-        let mut problems: Vec<_> = refusing
-            .map(|(member, _)| Problem::of(ProblemKind::RefusesWrites, member, member.to_string()))
-            .collect();
-        if found < wanted {
-            let text = if wanted == SLOTS {
-                format!("{} slots have no master", wanted - found)
-            } else {
-                format!("a master is missing: {self}")
-            };
-            problems.push(Problem::of(ProblemKind::NoMaster, &Member::default(), text));
-        } else if found > wanted
-            && let Some((extra, _)) =
-                self.masters().find(|(member, _)| Some(*member) != self.master(None))
-        {
-            problems.push(Problem::of(
-                ProblemKind::SeveralMasters,
-                extra,
-                format!("there are {} masters: {}", names.len(), names.join(", ")),
-            ));
+    /// Returns a problem if this member answers, but its pod is not ready although it should be.
+    fn readiness_problem(&self, member: &Member, expected: &Expected) -> Option<Problem> {
+        if member.ready {
+            return None;
+        }
+
+        let is_unready_by_design = expected.unready_replicas
+            && self.replicas().any(|(replica, redis)| replica.uid == member.uid && redis.link_up);
+        if is_unready_by_design {
+            return None;
+        }
+        Some(Problem::of(ProblemKind::NotReady, member, format!("{} is not ready", member.pod)))
+    }
+
+    fn missing_pods(&self, expected: &Expected) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        for (workload, container, wanted) in &expected.pods {
+            let uids: BTreeSet<&String> = self
+                .members
+                .iter()
+                .filter(|member| member.workload == *workload && member.container == *container)
+                .map(|member| &member.uid)
+                .collect();
+
+            if uids.len() < *wanted {
+                problems.push(Problem {
+                    kind: ProblemKind::MissingPod,
+                    workload: workload.clone(),
+                    pod: String::new(),
+                    container: container.clone(),
+                    text: format!("{workload} has {} of {wanted} pods", uids.len()),
+                });
+            }
         }
         problems
     }
 
-    fn link_problem(&self, member: &Member, redis: &Redis) -> Option<Problem> {
-        let is_up = |flags: &str| {
-            !["fail", "fail?", "handshake", "noaddr", "disconnected"]
-                .iter()
-                .any(|bad| flags.split(',').any(|flag| flag == *bad))
+    fn write_refusals(&self) -> Vec<Problem> {
+        self.masters()
+            .filter(|(_, redis)| redis.refuses.is_some())
+            .map(|(member, _)| Problem::of(ProblemKind::RefusesWrites, member, member.to_string()))
+            .collect()
+    }
+
+    /// Returns a problem if there are too few or too many masters. In a Redis Cluster, it counts
+    /// the masters' slots instead.
+    fn master_count_problem(&self, expected: &Expected) -> Option<Problem> {
+        let pods: Vec<&str> = self.masters().map(|(member, _)| member.pod.as_str()).collect();
+        let monitored: BTreeSet<&String> =
+            self.monitors().map(|(_, monitor)| &monitor.name).collect();
+        let (actual, wanted) = match self.topology() {
+            Topology::Cluster => {
+                let slots: usize = self.masters().map(|(_, redis)| redis.slot_count()).sum();
+                (slots, SLOTS)
+            }
+            Topology::Sentinel => (pods.len(), monitored.len().max(1)),
+            _ => (pods.len(), expected.masters.unwrap_or(pods.len()).max(1)),
         };
-        let is_unsynced = |redis: &Redis| {
-            redis.follows.is_some()
-                && !self.masters().any(|(_, master)| redis.is_synced_with(master))
-        };
-        for (other, its_own) in
-            self.redis().filter_map(|(other, redis)| Some((other, redis.myself()?)))
-        {
-            // Masters vote only for a node that they already know as a replica, and that knows the
-            // epoch and slots of its master.
-            let text = match redis.cluster.iter().find(|node| node.id == its_own.id) {
-                // A replica that keeps trying to sync gossips late. Its sync is the problem.
-                Some(node)
-                    if is_up(&node.flags)
-                        && (is_unsynced(redis) || other.redis().is_some_and(is_unsynced)) =>
-                {
-                    continue;
-                }
-                Some(node)
-                    if is_up(&node.flags)
-                        && !its_own.slots.is_empty()
-                        && (node.epoch, &node.slots) != (its_own.epoch, &its_own.slots) =>
-                {
-                    format!(
-                        "{} has outdated slots or an outdated epoch of {}",
-                        member.pod, other.pod
-                    )
-                }
-                Some(node)
-                    if is_up(&node.flags)
-                        && node.flags.contains("slave") == its_own.flags.contains("slave") =>
-                {
-                    continue;
-                }
-                Some(node) => {
-                    format!("{} lists {} at {} as {}", member.pod, other.pod, node.ip, node.flags)
-                }
-                None => format!("{} does not know {} as a cluster node", member.pod, other.pod),
-            };
-            return Some(Problem::of(ProblemKind::ClusterSplit, member, text));
+        if actual == wanted {
+            return None;
         }
-        let host = redis.follows.as_ref().filter(|_| is_unsynced(redis))?;
-        Some(Problem::of(
-            ProblemKind::ReplicaNotSynced,
-            member,
-            format!("{} is not in sync with its master {host}", member.pod),
-        ))
+
+        if actual < wanted {
+            let text = if wanted == SLOTS {
+                format!("{} slots have no master", wanted - actual)
+            } else {
+                format!("a master is missing: {self}")
+            };
+            return Some(Problem::of(ProblemKind::NoMaster, &Member::default(), text));
+        }
+
+        let (extra, _) = self.masters().find(|(member, _)| Some(*member) != self.master(None))?;
+        let text = format!("there are {} masters: {}", pods.len(), pods.join(", "));
+        Some(Problem::of(ProblemKind::SeveralMasters, extra, text))
+    }
+
+    /// Returns a problem if this Redis has a wrong picture of another cluster node, or is a replica
+    /// that is not in sync.
+    fn link_problem(&self, member: &Member, redis: &Redis) -> Option<Problem> {
+        for (other, _) in self.redis() {
+            if let Some(text) = self.cluster_disagreement(member, redis, other) {
+                return Some(Problem::of(ProblemKind::ClusterSplit, member, text));
+            }
+        }
+
+        let host = redis.follows.as_ref()?;
+        if !self.is_unsynced_replica(redis) {
+            return None;
+        }
+        let text = format!("{} is not in sync with its master {host}", member.pod);
+        Some(Problem::of(ProblemKind::ReplicaNotSynced, member, text))
+    }
+
+    /// Describes how `member`'s entry for `other` in `CLUSTER NODES` differs from what `other` says
+    /// about itself. Returns `None` if they agree, or if `other` is not a cluster node.
+    ///
+    /// Agreement matters for a failover. Masters vote only for a node that they already know as a
+    /// replica, and that knows the epoch and slots of its master.
+    fn cluster_disagreement(
+        &self,
+        member: &Member,
+        redis: &Redis,
+        other: &Member,
+    ) -> Option<String> {
+        let other_redis = other.redis()?;
+        let actual = other_redis.myself()?;
+        let Some(listed) = redis.cluster.iter().find(|node| node.id == actual.id) else {
+            return Some(format!("{} does not know {} as a cluster node", member.pod, other.pod));
+        };
+
+        if listed.is_up() {
+            // A replica that keeps trying to sync gossips late. Its sync is the problem.
+            if self.is_unsynced_replica(redis) || self.is_unsynced_replica(other_redis) {
+                return None;
+            }
+
+            let is_outdated = listed.epoch != actual.epoch || listed.slots != actual.slots;
+            if is_outdated && !actual.slots.is_empty() {
+                return Some(format!(
+                    "{} has outdated slots or an outdated epoch of {}",
+                    member.pod, other.pod
+                ));
+            }
+
+            if listed.is_replica() == actual.is_replica() {
+                return None;
+            }
+        }
+        Some(format!("{} lists {} at {} as {}", member.pod, other.pod, listed.ip, listed.flags))
+    }
+
+    fn is_unsynced_replica(&self, redis: &Redis) -> bool {
+        redis.follows.is_some() && !self.masters().any(|(_, master)| redis.is_synced_with(master))
     }
 
     fn sentinel_problems(&self, expected: &Expected) -> Vec<Problem> {
         let mut problems = Vec::new();
         for (member, sentinel) in self.sentinels() {
-            let mut report = |kind, text: String| problems.push(Problem::of(kind, member, text));
-            let who = format!("the Sentinel of {}", member.pod);
             if sentinel.tilt {
-                report(ProblemKind::SentinelTilt, format!("{who} is in TILT mode"));
+                let text = format!("{} is in TILT mode", sentinel_name(member));
+                problems.push(Problem::of(ProblemKind::SentinelTilt, member, text));
             }
             if sentinel.monitors.is_empty() {
-                report(ProblemKind::SentinelWithoutMaster, member.to_string());
+                let text = member.to_string();
+                problems.push(Problem::of(ProblemKind::SentinelWithoutMaster, member, text));
             }
             for monitor in &sentinel.monitors {
-                let Some((master, _)) = self
-                    .masters()
-                    .find(|(master, _)| monitor.names(master) && monitor.flags == "master")
-                else {
-                    report(ProblemKind::SentinelWithoutMaster, member.to_string());
-                    continue;
-                };
-                let is_unknown = |replica: &Member| {
-                    replica
-                        .run_id
-                        .as_ref()
-                        .is_some_and(|id| !monitor.reachable_replicas.contains(id))
-                };
-                let (reached, others) =
-                    (monitor.reachable_sentinels.len(), self.sentinels().count() - 1);
-                if let Some((replica, _)) = self.replicas_of(master).find(|(replica, _)| {
-                    is_unknown(replica) && !expected.is_chained(replica, master)
-                }) {
-                    report(
-                        ProblemKind::SentinelWithoutPeers,
-                        format!("{who} does not reach the replica {}", replica.pod),
-                    );
-                } else if reached < others {
-                    report(
-                        ProblemKind::SentinelWithoutPeers,
-                        format!("{who} reaches {reached} of {others} other Sentinels"),
-                    );
-                }
+                problems.extend(self.monitor_problem(member, monitor, expected));
             }
         }
         problems
     }
+
+    /// Returns a problem if a Sentinel does not see a healthy master, all of that master's
+    /// replicas, and all other Sentinels.
+    fn monitor_problem(
+        &self,
+        sentinel: &Member,
+        monitor: &Monitor,
+        expected: &Expected,
+    ) -> Option<Problem> {
+        let healthy_master =
+            self.masters().find(|(master, _)| monitor.names(master) && monitor.flags == "master");
+        let Some((master, _)) = healthy_master else {
+            let text = sentinel.to_string();
+            return Some(Problem::of(ProblemKind::SentinelWithoutMaster, sentinel, text));
+        };
+
+        let name = sentinel_name(sentinel);
+        for (replica, _) in self.replicas_of(master) {
+            if monitor.misses_replica(replica) && !expected.is_chained(replica, master) {
+                let text = format!("{name} does not reach the replica {}", replica.pod);
+                return Some(Problem::of(ProblemKind::SentinelWithoutPeers, sentinel, text));
+            }
+        }
+
+        let reached = monitor.reachable_sentinels.len();
+        let others = self.sentinels().count() - 1;
+        if reached < others {
+            let text = format!("{name} reaches {reached} of {others} other Sentinels");
+            return Some(Problem::of(ProblemKind::SentinelWithoutPeers, sentinel, text));
+        }
+        None
+    }
+}
+
+fn sentinel_name(sentinel: &Member) -> String {
+    format!("the Sentinel of {}", sentinel.pod)
 }
 
 #[cfg(test)]

@@ -1,9 +1,12 @@
-//! The Redis and Sentinel containers of a deployment at one moment, each with what it reports.
+//! The state of a deployment at one moment: its Redis and Sentinel containers, and their replies.
+//!
+//! Each poll produces one view, and each container in it is called a member. Views are plain data,
+//! and are saved as part of the observation.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// How the Redis of a deployment relate to each other.
+/// How the Redis servers of a deployment relate to each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Topology {
@@ -11,13 +14,13 @@ pub(crate) enum Topology {
     Standalone,
     /// Several masters that do not know each other.
     Independent,
-    /// Replicas, and nothing that promotes one.
+    /// A master with replicas, but without Sentinels or cluster mode to promote one.
     Replicated,
     Sentinel,
     Cluster,
 }
 
-/// One poll of all members.
+/// The result of polling all members once.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct View {
     /// When the poll began.
@@ -39,11 +42,12 @@ pub(crate) struct Member {
     pub(crate) ip: String,
     /// The pod is ready, or would be without its blocked sidecar.
     pub(crate) ready: bool,
-    /// It counts as ready although its healthcheck fails, because Docker still leads clients to it.
+    /// The container's healthcheck fails. It still counts as ready, because Docker keeps sending
+    /// clients to it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_unhealthy: bool,
-    /// Another container of the pod that cannot start. One that crashes comes before one without an
-    /// image.
+    /// Another container of the pod that cannot start. If there are several, a crashing container
+    /// is preferred to one without an image.
     pub(crate) blocked_sidecar: Option<String>,
     /// Whether an operator's Service for the master selects the pod; `None` if clients use no such
     /// Service.
@@ -61,6 +65,7 @@ pub(crate) struct Member {
     pub(crate) state: State,
 }
 
+/// A container that has restarted at least once.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Restarted {
     pub(crate) container: String,
@@ -69,20 +74,21 @@ pub(crate) struct Restarted {
     pub(crate) last_exit: (String, i32),
 }
 
+/// A member's own report, or the reason why it gave none.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum State {
-    /// It is starting, loading, frozen or unreachable.
+    /// The server does not answer: it is starting, loading, frozen or unreachable.
     Silent(String),
-    /// The scheduler has neither placed nor refused it.
+    /// The scheduler has neither placed nor refused the pod.
     Unscheduled,
-    /// The scheduler's message.
+    /// The scheduler has refused the pod with this message.
     Unschedulable(String),
-    /// It crash-loops. It may still start once another pod is up.
+    /// The container crash-loops. It may still start once another pod is up.
     Crashing(String),
-    /// The kubelet cannot run it.
+    /// The kubelet cannot run the container.
     Broken(String),
-    /// It is in protected mode and refuses other hosts.
+    /// The server is in protected mode and refuses other hosts.
     Protected,
     Redis(Redis),
     Sentinel(Sentinel),
@@ -94,7 +100,7 @@ impl Default for State {
     }
 }
 
-/// What a running Redis reports.
+/// The role and replication state that a running Redis reports.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Redis {
@@ -131,7 +137,7 @@ pub(crate) struct ClusterNode {
     pub(crate) slots: Vec<(u16, u16)>,
 }
 
-/// What a running Sentinel reports.
+/// The state that a running Sentinel reports.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Sentinel {
@@ -139,7 +145,7 @@ pub(crate) struct Sentinel {
     pub(crate) monitors: Vec<Monitor>,
 }
 
-/// An entry of `SENTINEL MASTERS`.
+/// A master as one Sentinel sees it: an entry of `SENTINEL MASTERS`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Monitor {
@@ -152,15 +158,16 @@ pub(crate) struct Monitor {
     pub(crate) epoch: u64,
     pub(crate) down_after_ms: u64,
     pub(crate) failover_timeout_ms: u64,
-    /// The other Sentinels that it counts, dead ones included.
+    /// The number of other Sentinels that this Sentinel knows, dead ones included.
     pub(crate) other_sentinels: u64,
-    /// The replicas that it counts, dead ones included.
+    /// The number of replicas that this Sentinel knows, dead ones included.
     pub(crate) replicas: u64,
-    /// The id of each other Sentinel that it reaches.
+    /// The id of each other Sentinel that this Sentinel reaches.
     pub(crate) reachable_sentinels: Vec<String>,
-    /// The `run_id` of each replica that it reaches.
+    /// The `run_id` of each replica that this Sentinel reaches.
     pub(crate) reachable_replicas: Vec<String>,
-    /// The oldest answer to a ping, of the master and of all that it reaches.
+    /// The longest time since a reply to a ping, over the master and all reachable replicas and
+    /// Sentinels.
     #[serde(skip)]
     pub(crate) longest_silence_ms: u64,
 }
@@ -169,14 +176,16 @@ pub(crate) struct Monitor {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Problem {
     pub(crate) kind: ProblemKind,
-    /// The member that has it. Each of the three is empty where it does not apply.
+    /// With `pod` and `container`, this names the affected member. Each is empty where it does not
+    /// apply.
     pub(crate) workload: String,
     pub(crate) pod: String,
     pub(crate) container: String,
-    /// What was seen: `redis-1 is not in sync with its master redis-0.peers`.
+    /// A description: `redis-1 is not in sync with its master redis-0.peers`.
     pub(crate) text: String,
 }
 
+/// The kinds of problems, the most basic first. Other code compares them by this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum ProblemKind {
@@ -200,17 +209,18 @@ pub(crate) enum ProblemKind {
     /// A Sentinel does not reach all replicas or all other Sentinels.
     SentinelWithoutPeers,
     SentinelTilt,
-    /// Redis is healthy, but clients cannot write by `Observation::route`.
+    /// Redis is healthy, but clients cannot write through `Observation::route`.
     ClientsFail,
 }
 
 impl View {
-    /// Each Redis that answers.
+    /// Returns each Redis that answers.
     pub(crate) fn redis(&self) -> impl Iterator<Item = (&Member, &Redis)> {
         self.members.iter().filter_map(|member| Some((member, member.redis()?)))
     }
 
-    /// Each Redis that calls itself master. A cluster node counts only with slots.
+    /// Returns each Redis that reports itself as master. A cluster node counts only if it has
+    /// slots.
     pub(crate) fn masters(&self) -> impl Iterator<Item = (&Member, &Redis)> {
         self.redis().filter(|(_, redis)| {
             redis.follows.is_none() && redis.myself().is_none_or(|node| !node.slots.is_empty())
@@ -221,15 +231,23 @@ impl View {
         self.redis().filter(|(_, redis)| redis.follows.is_some())
     }
 
-    /// A replica that the Service for the master selects, or the master if it is left out.
+    /// Returns a member that an operator's master Service gets wrong: a ready replica that the
+    /// Service selects, or else a master if the Service selects none.
     pub(crate) fn misselected(&self) -> Option<&Member> {
-        let replica =
+        let selected_replica =
             self.replicas().find(|(member, _)| member.ready && member.is_selected == Some(true));
-        let is_left_out = self.masters().all(|(member, _)| member.is_selected == Some(false));
-        replica.or(self.masters().next().filter(|_| is_left_out)).map(|(member, _)| member)
+        if let Some((replica, _)) = selected_replica {
+            return Some(replica);
+        }
+
+        let selects_no_master = self.masters().all(|(member, _)| member.is_selected == Some(false));
+        if !selects_no_master {
+            return None;
+        }
+        self.masters().next().map(|(master, _)| master)
     }
 
-    /// Each Sentinel that answers.
+    /// Returns each Sentinel that answers.
     pub(crate) fn sentinels(&self) -> impl Iterator<Item = (&Member, &Sentinel)> {
         self.members.iter().filter_map(|member| match &member.state {
             State::Sentinel(sentinel) => Some((member, sentinel)),
@@ -237,7 +255,7 @@ impl View {
         })
     }
 
-    /// What each Sentinel reports about each master.
+    /// Returns each Sentinel's report on each master that it monitors.
     pub(crate) fn monitors(&self) -> impl Iterator<Item = (&Member, &Monitor)> {
         self.sentinels().flat_map(|(member, sentinel)| {
             sentinel.monitors.iter().map(move |monitor| (member, monitor))
@@ -251,8 +269,10 @@ impl View {
 }
 
 impl Member {
-    /// A sidecar that crash-loops runs for a moment after each restart, and is not seen as blocked
-    /// then.
+    /// Whether the pod is not ready, and one of its containers has restarted.
+    ///
+    /// A crash-looping sidecar runs for a moment after each restart, and `blocked_sidecar` misses
+    /// it then.
     pub(crate) fn is_unready_after_restart(&self) -> bool {
         !self.ready && !self.restarted.is_empty()
     }
@@ -265,22 +285,19 @@ impl Member {
         matches!(self.state, State::Redis(_) | State::Sentinel(_))
     }
 
-    /// What the Service does with a member of [`View::misselected`].
+    /// Describes the Service's mistake, for a member that [`View::misselected`] returned.
     pub(crate) fn selection(&self) -> String {
-        format!(
-            "{} {}",
-            if self.is_selected == Some(true) {
-                "selects the replica"
-            } else {
-                "does not select the master"
-            },
-            self.pod
-        )
+        let mistake = if self.is_selected == Some(true) {
+            "selects the replica"
+        } else {
+            "does not select the master"
+        };
+        format!("{mistake} {}", self.pod)
     }
 
-    /// Whether it is the container of `old` after a restart.
+    /// Whether this is the same container as `old`, and it has restarted since.
     pub(super) fn is_restart_of(&self, old: &Self) -> bool {
-        (&self.uid, &self.container) == (&old.uid, &old.container) && self.restarts > old.restarts
+        self.uid == old.uid && self.container == old.container && self.restarts > old.restarts
     }
 
     /// Whether the host is this pod's address or DNS name.
@@ -290,7 +307,7 @@ impl Member {
 }
 
 impl Redis {
-    /// Its own line of `CLUSTER NODES`.
+    /// Returns this server's own line of `CLUSTER NODES`; `None` outside cluster mode.
     pub(crate) fn myself(&self) -> Option<&ClusterNode> {
         self.cluster.iter().find(|node| node.flags.contains("myself"))
     }
@@ -303,27 +320,31 @@ impl Redis {
 }
 
 impl Monitor {
-    /// Whether this is the Redis that the Sentinel takes for the master.
+    /// Whether the Sentinel reports this member as the master.
     pub(crate) fn names(&self, member: &Member) -> bool {
-        !member.is_sentinel
-            && (member.is_at(&self.host) || member.run_id.as_ref() == Some(&self.run_id))
+        if member.is_sentinel {
+            return false;
+        }
+        member.is_at(&self.host) || member.run_id.as_ref() == Some(&self.run_id)
     }
 
-    /// Whether the address is another server in every pod.
+    /// Whether the master's address is a loopback address, which means a different server in every
+    /// pod.
     pub(crate) fn is_on_loopback(&self) -> bool {
         matches!(self.host.as_str(), "127.0.0.1" | "localhost" | "::1")
     }
 
-    /// The votes that this Sentinel needs to lead a failover.
+    /// Returns the number of votes that this Sentinel needs to lead a failover.
     pub(crate) fn votes_needed(&self) -> u64 {
         self.quorum.max(self.other_sentinels.div_ceil(2) + 1)
     }
 }
 
-/// `redis-1 follows redis-0.peers`.
+/// Describes the member's state, as in `redis-1 follows redis-0.peers`.
 impl fmt::Display for Member {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{} ", if self.is_sentinel { "the Sentinel of " } else { "" }, self.pod)?;
+        let prefix = if self.is_sentinel { "the Sentinel of " } else { "" };
+        write!(f, "{prefix}{} ", self.pod)?;
         match &self.state {
             State::Silent(why) => write!(f, "does not answer ({why})"),
             State::Unscheduled => f.write_str("does not answer (it is not scheduled)"),
@@ -344,12 +365,12 @@ impl fmt::Display for Member {
                 f.write_str("monitors no master")
             }
             State::Sentinel(sentinel) => {
-                let named: Vec<String> = sentinel
+                let masters: Vec<String> = sentinel
                     .monitors
                     .iter()
                     .map(|monitor| format!("{} ({})", monitor.host, monitor.flags))
                     .collect();
-                write!(f, "names {}", named.join(", "))
+                write!(f, "names {}", masters.join(", "))
             }
         }
     }
@@ -357,6 +378,7 @@ impl fmt::Display for Member {
 
 impl fmt::Display for View {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.members.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
+        let members: Vec<String> = self.members.iter().map(ToString::to_string).collect();
+        f.write_str(&members.join("; "))
     }
 }

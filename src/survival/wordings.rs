@@ -1,13 +1,17 @@
-//! The one table of what Redis, Valkey and Sentinel log. Rules use it only for what `INFO` and the
+//! Recognises the log messages of Redis, Valkey and Sentinel.
+//!
+//! All known wordings are in the table below. Rules read logs only for facts that `INFO` and the
 //! roles do not show.
 
 use super::observation::Log;
 
-/// A row is a meaning, its wordings in all versions, and the situations of `ci/record-logs` in
-/// which every version logs one of them.
+/// Defines [`Logged`] from rows of the form `Variant: [texts], [situations];`.
+///
+/// The texts are the wordings of the message in all versions. The situations are recordings of
+/// `ci/record-logs` in which every version logs one of these texts. Only tests use the situations.
 macro_rules! wordings {
     ($($meaning:ident: $texts:expr, $situations:expr;)+) => {
-        /// What a log line means.
+        /// The meaning of a log line.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub(crate) enum Logged {
             $($meaning,)+
@@ -33,16 +37,22 @@ wordings! {
     DataLoaded: ["DB loaded from"], ["start-with-snapshot", "start-with-append-only"];
     SnapshotLoaded: ["DB loaded from disk"], ["start-with-snapshot"];
     AppendOnlyCreated: ["Creating AOF base file"], ["first-start-append-only"];
-    // Only some versions have this fault.
+    // Only some versions have this bug.
     ReplayDenied: ["AOF-loading-client: '-NOPERM"], [];
-    UnreadableFormat: ["Can't handle RDB format version", "Wrong signature trying to load", "Unknown RDB encoding type", "Unknown RDB string encoding"],
+    UnreadableFormat:
+        [
+            "Can't handle RDB format version",
+            "Wrong signature trying to load",
+            "Unknown RDB encoding type",
+            "Unknown RDB string encoding",
+        ],
         ["newer-format"];
 
     ConfigError: ["*** FATAL"], ["unresolved-master"];
     UnknownSetting: ["Bad directive", "Unresolved Configuration"], ["unknown-setting"];
     RefusedLine: [REFUSED_LINE], ["unknown-setting", "unresolved-master"];
     ModuleNotOpened: [" failed to load: "], ["missing-module"];
-    // Only some builds lack it.
+    // Only some builds lack defragmentation.
     NotInBuild: ["defragmentation cannot be enabled"], [];
     // Redis 5 gives no reason. A missing file that is mounted alone becomes a directory.
     MissingFile: ["No such file", "no such file", "can't open config file", "Is a directory"], [];
@@ -57,11 +67,29 @@ wordings! {
     ChildKilled: ["terminated by signal 9"], ["child-killed"];
     NoSpace: ["No space left", "Short write"], ["full-volume"];
     NotPermitted: ["Permission denied", "Read-only file system"], ["read-only-volume"];
-    DataFile: ["RDB", ".rdb", "AOF", "append-only", "append only", "appendonly", "acquire a lock", "chdir"], ["read-only-volume"];
+    DataFile:
+        [
+            "RDB",
+            ".rdb",
+            "AOF",
+            "append-only",
+            "append only",
+            "appendonly",
+            "acquire a lock",
+            "chdir",
+        ],
+        ["read-only-volume"];
 
     FullResync: ["Full resync from", "PSYNC is not possible"], ["full-sync"];
     InSync: ["Finished with success", "Successful partial"], ["full-sync", "partial-sync"];
-    MasterUnreachable: ["Unable to connect to", "Error condition on socket", "Timeout connecting", "Error reply to PING"], ["master-down"];
+    MasterUnreachable:
+        [
+            "Unable to connect to",
+            "Error condition on socket",
+            "Timeout connecting",
+            "Error reply to PING",
+        ],
+        ["master-down"];
     LoginRefused: ["NOAUTH", "Unable to AUTH"], ["no-password", "wrong-password"];
     PasswordRefused: ["Unable to AUTH"], ["wrong-password"];
 
@@ -73,7 +101,10 @@ wordings! {
     NoGoodReplica: ["-failover-abort-no-good"], ["sentinel-alone"];
 }
 
+/// A server logs this before it quotes a config line that it refuses.
 const REFUSED_LINE: &str = ">>> '";
+/// The log lines that cover a replica's latest attempt to sync. An attempt takes about ten.
+const SYNC_ATTEMPT_LINES: usize = 12;
 
 impl Logged {
     pub(crate) fn is_in(self, line: &str) -> bool {
@@ -81,13 +112,14 @@ impl Logged {
     }
 }
 
-/// The text from each config line on that a server quotes because it refuses it.
+/// Returns one piece of the log for each config line that the server refused. A piece starts with
+/// the quoted line, and continues up to the next refused line.
 pub(crate) fn refused_lines(log: &str) -> impl Iterator<Item = &str> {
     log.split(REFUSED_LINE).skip(1)
 }
 
 impl Log {
-    /// The last line with this meaning.
+    /// Returns the last line with this meaning.
     pub(crate) fn find(&self, meaning: Logged) -> Option<&str> {
         self.lines.iter().map(String::as_str).rfind(|line| meaning.is_in(line))
     }
@@ -96,16 +128,17 @@ impl Log {
         self.find(meaning).is_some()
     }
 
-    /// Whether the master has refused this replica at its latest attempt, which takes about ten
-    /// lines.
+    /// Whether the master refused this replica's login at its latest attempt to sync.
     pub(super) fn ends_with_refused_login(&self) -> bool {
-        let mut latest = self
-            .lines
-            .iter()
-            .rev()
-            .take(12)
-            .take_while(|line| !Logged::FullResync.is_in(line) && !Logged::InSync.is_in(line));
-        latest.any(|line| Logged::LoginRefused.is_in(line))
+        for line in self.lines.iter().rev().take(SYNC_ATTEMPT_LINES) {
+            if Logged::FullResync.is_in(line) || Logged::InSync.is_in(line) {
+                return false;
+            }
+            if Logged::LoginRefused.is_in(line) {
+                return true;
+            }
+        }
+        false
     }
 }
 

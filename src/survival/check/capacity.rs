@@ -1,5 +1,9 @@
-//! Judges the events at a limit. A verdict that depends on speed needs a clear margin in CPU time.
+//! Judges the events that take Redis to a limit of memory, disk space or time.
+//!
+//! The user's machines may be faster or slower than this one. So a verdict that depends on speed
+//! uses CPU time, and needs a clear margin.
 
+use super::error_or_warning;
 use crate::survival::{
     Capacity, WhenFull,
     capacity::{size, time},
@@ -10,31 +14,34 @@ use crate::survival::{
     wordings::Logged,
 };
 
-/// Whether `needed` exceeds `allowed` even on a machine that is half as fast again.
+/// Whether `needed` exceeds `allowed` even on a machine that is 1.5 times as fast.
 fn clearly_exceeds(needed: u64, allowed: u64) -> bool {
     needed.saturating_mul(2) >= allowed.saturating_mul(3)
 }
 
+/// Whether the last run of any Redis container ended with `OOMKilled`.
+fn shows_oom_kill(view: &View) -> bool {
+    view.members
+        .iter()
+        .filter(|member| !member.is_sentinel)
+        .filter_map(|member| member.last_exit.as_ref())
+        .any(|(reason, _)| reason == "OOMKilled")
+}
+
 impl Observation {
-    /// A line of any log with this meaning.
+    /// Returns a line with this meaning from any log.
     pub(crate) fn logged(&self, meaning: Logged) -> Option<&str> {
         self.logs.iter().find_map(|log| log.find(meaning))
     }
 
     /// Whether the kernel killed a Redis, or only its saving child, during an event at a limit.
     pub(crate) fn is_oom_killed(&self) -> bool {
-        let has_kill = |view: &View| {
-            view.members.iter().any(|member| {
-                !member.is_sentinel
-                    && member.last_exit.as_ref().is_some_and(|(reason, _)| reason == "OOMKilled")
-            })
-        };
-        self.capacity.as_ref().is_some_and(|capacity| {
-            capacity.is_oom_killed()
-                || capacity.save_failed && self.logged(Logged::ChildKilled).is_some()
-                || self.after.as_ref().is_some_and(|after| has_kill(&after.view))
-                    && !has_kill(&self.before.view)
-        })
+        let Some(capacity) = &self.capacity else { return false };
+
+        let child_was_killed = capacity.save_failed && self.logged(Logged::ChildKilled).is_some();
+        let status_shows_new_kill = !shows_oom_kill(&self.before.view)
+            && self.after.as_ref().is_some_and(|after| shows_oom_kill(&after.view));
+        capacity.is_oom_killed() || child_was_killed || status_shows_new_kill
     }
 
     /// Whether Redis ended while its volume was full.
@@ -43,171 +50,217 @@ impl Observation {
             && self.capacity.as_ref().is_some_and(|capacity| capacity.exit.is_some())
     }
 
-    /// The setting that accepts any loss at this event.
+    /// Returns the setting that accepts any loss at this event, if there is one.
     pub(super) fn setting_that_drops_data(&self) -> Option<String> {
-        let (capacity, config) = (self.capacity.as_ref()?, &self.shards.first()?.config);
-        let setting = |name: &str, default| {
-            format!("{name} {}", config.get(name).map_or(default, String::as_str))
-                .trim_end()
-                .to_owned()
-        };
+        let capacity = self.capacity.as_ref()?;
+        let config = &self.shards.first()?.config;
+
         if capacity.when_full == Some(WhenFull::Evicts) {
-            return Some(setting("maxmemory-policy", ""));
+            let policy = config.get("maxmemory-policy").map_or("", String::as_str);
+            return Some(config_line("maxmemory-policy", policy));
         }
-        let appendfsync = setting("appendfsync", "everysec");
-        (self.ended_on_full_volume() && appendfsync != "appendfsync always")
-            .then(|| format!("{appendfsync} on a full volume"))
+
+        let fsync = config.get("appendfsync").map_or("everysec", String::as_str);
+        let fsync_line = config_line("appendfsync", fsync);
+        if self.ended_on_full_volume() && fsync_line != "appendfsync always" {
+            return Some(format!("{fsync_line} on a full volume"));
+        }
+        None
     }
 }
 
+/// Returns `name value`, or only the name if the value is empty.
+fn config_line(name: &str, value: &str) -> String {
+    format!("{name} {value}").trim_end().to_owned()
+}
+
 impl Checked {
+    /// Reports each limit that Redis ran into, or would run into with a full data set.
     pub(super) fn capacity(&mut self, observation: &Observation, capacity: &Capacity) {
-        self.memory(observation, capacity);
-        let data = size(capacity.full_bytes());
-        if let (Some(claim), None) = (capacity.claim_bytes, capacity.peak_disk_bytes) {
-            self.report(
-                SymptomKind::Limit(Limit::Claim),
-                true,
-                format!("the claim of {} was full with {data} of data in Redis", size(claim)),
-            );
+        self.check_memory(observation, capacity);
+        self.check_volume(observation, capacity);
+        self.check_final_save(observation, capacity);
+        if observation.filled(Fills::DataSet) {
+            self.check_readiness_while_loading(observation, capacity);
+            self.check_loading_time(observation, capacity);
         }
-        if observation.ended_on_full_volume()
-            && capacity.probe("liveness").is_some_and(|probe| probe.passes == Some(false))
-        {
-            self.report(
-                SymptomKind::Limit(Limit::Liveness),
-                false,
-                "the liveness probe failed while the volume was full".into(),
-            );
-        }
-        self.final_save(observation, capacity, &data);
-        self.loading(observation, capacity, &data);
-        if let Some(writes) = self.in_flight.clone() {
-            (self.acknowledged, self.lost) =
-                (self.acknowledged + writes.acknowledged, self.lost + writes.lost);
-            if writes.lost > 0 {
-                self.pods.values_mut().for_each(|fate| *fate = Fate::Loses.max(*fate));
+        self.add_in_flight_writes();
+    }
+
+    fn report_limit(&mut self, limit: Limit, severity: Severity, text: String) {
+        self.report(SymptomKind::Limit(limit), severity, text);
+    }
+
+    /// Turns the errors of the selected kinds into "untested".
+    fn downgrade_to_untested(&mut self, is_selected: impl Fn(&SymptomKind) -> bool) {
+        for symptom in &mut self.symptoms {
+            if is_selected(&symptom.kind) {
+                symptom.severity = symptom.severity.min(Severity::Untested);
             }
         }
     }
 
-    fn memory(&mut self, observation: &Observation, capacity: &Capacity) {
-        let (limit, peak) = (
-            capacity.memory_limit_bytes.unwrap_or(u64::MAX),
-            capacity.peak_memory_bytes.unwrap_or(0),
-        );
-        let is_of_memory = observation.filled(Fills::Memory);
+    fn check_memory(&mut self, observation: &Observation, capacity: &Capacity) {
         if observation.is_oom_killed() {
             let text = format!(
                 "Redis reported {} of data and {} of memory before the kill",
                 size(capacity.data_bytes),
-                size(peak)
+                size(capacity.peak_memory_bytes.unwrap_or(0))
             );
-            self.report(SymptomKind::Limit(Limit::Memory), true, text);
-        } else if capacity.save_failed {
-            self.report(
-                SymptomKind::Limit(Limit::Save),
-                true,
-                "the save of a full Redis failed".into(),
-            );
-        } else if let Some((reason, code)) = capacity.exit.as_ref().filter(|_| {
-            is_of_memory || capacity.probes.is_empty() && !observation.ended_on_full_volume()
-        }) {
+            self.report_limit(Limit::Memory, Severity::Error, text);
+            return;
+        }
+
+        if capacity.save_failed {
+            let text = "the save of a full Redis failed".into();
+            self.report_limit(Limit::Save, Severity::Error, text);
+            return;
+        }
+
+        let filled_memory = observation.filled(Fills::Memory);
+        let is_exit_explained = !capacity.probes.is_empty() || observation.ended_on_full_volume();
+        if let Some((reason, code)) = &capacity.exit
+            && (filled_memory || !is_exit_explained)
+        {
             self.undecided = Some(format!(
                 "Redis ended at another limit than its memory: {reason}, exit code {code}"
             ));
-        } else if is_of_memory
-            && capacity.predicted_for_bytes.is_some()
-            && capacity.memory_limit_bytes.is_some()
-        {
-            let is_certain = capacity.maxmemory_bytes.is_none_or(|maxmemory| maxmemory >= limit);
-            if is_certain || peak > limit {
-                let text = format!(
-                    "a sample of {} predicts a peak of {}",
-                    size(capacity.data_bytes),
-                    size(peak)
-                );
-                self.report(SymptomKind::Limit(Limit::Memory), is_certain, text);
-            }
+            return;
+        }
+
+        if filled_memory && capacity.predicted_for_bytes.is_some() {
+            self.check_predicted_peak(capacity);
         }
     }
 
-    /// Turns the errors that `is_meant` picks into "untested".
-    fn doubt(&mut self, is_meant: impl Fn(&SymptomKind) -> bool) {
-        for symptom in self.symptoms.iter_mut().filter(|symptom| is_meant(&symptom.kind)) {
-            symptom.severity = symptom.severity.min(Severity::Untested);
+    /// Compares the memory limit with the peak that a sample predicts for the full data set.
+    fn check_predicted_peak(&mut self, capacity: &Capacity) {
+        let Some(limit) = capacity.memory_limit_bytes else { return };
+        let peak = capacity.peak_memory_bytes.unwrap_or(0);
+
+        let is_certain = capacity.maxmemory_bytes.is_none_or(|maxmemory| maxmemory >= limit);
+        if is_certain || peak > limit {
+            let text = format!(
+                "a sample of {} predicts a peak of {}",
+                size(capacity.data_bytes),
+                size(peak)
+            );
+            self.report_limit(Limit::Memory, error_or_warning(is_certain), text);
         }
     }
 
-    fn final_save(&mut self, observation: &Observation, capacity: &Capacity, data: &str) {
+    fn check_volume(&mut self, observation: &Observation, capacity: &Capacity) {
+        let data_fits = capacity.peak_disk_bytes.is_some();
+        if !data_fits && let Some(claim_bytes) = capacity.claim_bytes {
+            let text = format!(
+                "the claim of {} was full with {} of data in Redis",
+                size(claim_bytes),
+                size(capacity.full_bytes())
+            );
+            self.report_limit(Limit::Claim, Severity::Error, text);
+        }
+
+        let liveness_failed =
+            capacity.probe("liveness").is_some_and(|probe| probe.passes == Some(false));
+        if observation.ended_on_full_volume() && liveness_failed {
+            let text = "the liveness probe failed while the volume was full".into();
+            self.report_limit(Limit::Liveness, Severity::Warning, text);
+        }
+    }
+
+    /// Checks that the snapshot at shutdown fits into the grace period.
+    fn check_final_save(&mut self, observation: &Observation, capacity: &Capacity) {
         // The append-only file has all writes, even if the snapshot is cut short.
-        let depends_on_it = observation.shards.first().is_some_and(|shard| {
+        let depends_on_snapshot = observation.shards.first().is_some_and(|shard| {
             !shard.persistence.append_only && shard.persistence.source.is_some()
         });
-        let Some((cpu_ms, grace_ms)) =
-            capacity.save_cpu_ms.zip(capacity.grace_ms).filter(|_| depends_on_it)
-        else {
+        if !depends_on_snapshot {
             return;
-        };
+        }
+        let Some(cpu_ms) = capacity.save_cpu_ms else { return };
+        let Some(grace_ms) = capacity.grace_ms else { return };
+
         let was_killed = observation.faults.iter().any(|fault| fault.outlived_grace)
             && observation.logged(Logged::FinalSave).is_some();
-        let is_clear = clearly_exceeds(cpu_ms, grace_ms);
-        if was_killed || !clearly_exceeds(grace_ms, cpu_ms) {
-            let is_alone = observation.before.view.replicas().next().is_none();
+        let is_clearly_too_slow = clearly_exceeds(cpu_ms, grace_ms);
+        let clearly_fits = clearly_exceeds(grace_ms, cpu_ms);
+
+        if was_killed || !clearly_fits {
+            let has_no_replica = observation.before.view.replicas().next().is_none();
+            let is_predicted = capacity.predicted_for_bytes.is_some();
+            let severity = error_or_warning(is_clearly_too_slow && has_no_replica && is_predicted);
             let text = format!(
-                "saving {data} takes {} of CPU time, and the grace period is {}",
+                "saving {} takes {} of CPU time, and the grace period is {}",
+                size(capacity.full_bytes()),
                 time(cpu_ms),
                 time(grace_ms)
             );
-            self.report(
-                SymptomKind::Limit(Limit::GracePeriod),
-                is_clear && is_alone && capacity.predicted_for_bytes.is_some(),
-                text,
-            );
+            self.report_limit(Limit::GracePeriod, severity, text);
         }
-        if was_killed && !is_clear {
-            self.doubt(|kind| {
-                matches!(kind, SymptomKind::Lost { .. } | SymptomKind::LostInFlight { .. })
-            });
+
+        // A faster machine might have finished the save.
+        if was_killed && !is_clearly_too_slow {
+            self.downgrade_to_untested(SymptomKind::is_loss);
         }
     }
 
-    fn loading(&mut self, observation: &Observation, capacity: &Capacity, data: &str) {
-        if !observation.filled(Fills::DataSet) {
-            return;
-        }
+    fn check_readiness_while_loading(&mut self, observation: &Observation, capacity: &Capacity) {
         if capacity.loading_replies > 0 && observation.route.service().is_some() {
             let text = format!(
                 "{} writes through {} were answered with LOADING",
                 capacity.loading_replies, observation.route
             );
-            self.report(SymptomKind::Limit(Limit::Readiness), false, text);
+            self.report_limit(Limit::Readiness, Severity::Warning, text);
         }
+    }
+
+    /// Checks that Redis loads its data before a startup or liveness probe restarts it.
+    fn check_loading_time(&mut self, observation: &Observation, capacity: &Capacity) {
         let Some(probe) = capacity.probe_against_loading() else { return };
-        let was_killed = observation
-            .warnings
-            .iter()
-            .any(|warning| warning.message.contains(&format!("failed {} probe", probe.kind)));
-        let (cpu_ms, allows_ms) = (capacity.load_cpu_ms.unwrap_or(0), probe.allows_ms);
-        let is_clear = clearly_exceeds(cpu_ms, allows_ms);
-        if was_killed || !clearly_exceeds(allows_ms, cpu_ms) {
-            let is_predicted =
-                capacity.predicted_for_bytes.is_some() && is_clear && probe.passes == Some(false);
+        let cpu_ms = capacity.load_cpu_ms.unwrap_or(0);
+
+        let kill_message = format!("failed {} probe", probe.kind);
+        let was_killed =
+            observation.warnings.iter().any(|warning| warning.message.contains(&kill_message));
+        let is_clearly_too_slow = clearly_exceeds(cpu_ms, probe.allows_ms);
+        let clearly_fits = clearly_exceeds(probe.allows_ms, cpu_ms);
+
+        if was_killed || !clearly_fits {
+            let is_kill_predicted = capacity.predicted_for_bytes.is_some()
+                && is_clearly_too_slow
+                && probe.passes == Some(false);
+            let severity = error_or_warning(was_killed || is_kill_predicted);
             let text = format!(
-                "loading {data} takes {} of CPU time, and the {} probe allows {}",
+                "loading {} takes {} of CPU time, and the {} probe allows {}",
+                size(capacity.full_bytes()),
                 time(cpu_ms),
                 probe.kind,
-                time(allows_ms)
+                time(probe.allows_ms)
             );
-            self.report(SymptomKind::Limit(Limit::LoadingTime), was_killed || is_predicted, text);
+            self.report_limit(Limit::LoadingTime, severity, text);
         }
-        if was_killed && !is_clear {
-            self.doubt(|kind| {
+
+        // A faster machine might have finished loading.
+        if was_killed && !is_clearly_too_slow {
+            self.downgrade_to_untested(|kind| {
                 matches!(
                     kind,
                     SymptomKind::NotRecovered(_) | SymptomKind::Limit(Limit::LoadingTime)
                 )
             });
+        }
+    }
+
+    /// Counts the writes made during the event towards the totals and the fate of every pod.
+    fn add_in_flight_writes(&mut self) {
+        let Some(in_flight) = &self.in_flight else { return };
+        self.acknowledged += in_flight.acknowledged;
+        self.lost += in_flight.lost;
+
+        if in_flight.lost > 0 {
+            for fate in self.pods.values_mut() {
+                *fate = Fate::Loses.max(*fate);
+            }
         }
     }
 }

@@ -1,4 +1,7 @@
-//! Judges an observation. It is a pure function, so recorded observations test it.
+//! Judges an observation: finds the symptoms, and decides the fate of the data.
+//!
+//! The checker is a pure function, so it can be tested with recorded observations. It reports only
+//! what went wrong and how much that matters. The rules find the causes later.
 
 mod capacity;
 pub(crate) mod listening;
@@ -10,14 +13,14 @@ mod tests;
 use super::{
     Event,
     events::Needs,
-    observation::{Fault, Observation, Settling, Shard, Upgrade},
+    observation::{Fault, Observation, ReadBack, Settling, Shard, Upgrade},
     persistence::Storage,
     result::{Checked, Failover, Fate, Severity, Symptom, SymptomKind},
     view::{Member, Problem, ProblemKind, Topology, View},
 };
 use std::{collections::BTreeMap, ops::Range};
 
-/// Begins the message of a result that a stalled machine made worthless.
+/// The start of the message for a result that is worthless because the machine stalled.
 pub(crate) const STALLED: &str = "the machine stalled";
 
 pub(crate) fn check(observation: &Observation) -> Checked {
@@ -34,67 +37,35 @@ pub(crate) fn check(observation: &Observation) -> Checked {
         undecided: None,
         stalled: false,
     };
-    // The faults of the old manifests are not those of the upgrade.
+
+    // An upgrade starts with the old manifests, and is not blamed for their problems.
     if !observation.is_upgrade() {
-        checked.start(observation);
+        checked.check_startup(observation);
+        checked.check_cluster_formation(observation);
     }
-    checked.surroundings(observation);
-    if let (Some(event), Some(after), None) =
-        (observation.event, &observation.after, &observation.skipped)
-    {
-        checked.elections(observation, event);
-        checked.recovery(
-            observation,
-            &[after.problems.clone(), observation.problems_of_upgrade(after)].concat(),
-        );
-        checked.data(observation, event);
-        checked.in_flight(observation, event);
-        if let Some(capacity) = &observation.capacity {
-            checked.capacity(observation, capacity);
+    checked.check_left_out_containers(observation);
+    checked.check_services(observation);
+
+    if let Some(after) = &observation.after {
+        match observation.event {
+            Some(_) if observation.skipped.is_some() => {}
+            Some(event) => checked.check_event(observation, event, after),
+            // A procedure is not an event, so nothing says which writes must survive it.
+            None => checked.check_recovery(observation, after, &after.problems),
         }
-        let outages: Option<Vec<u64>> =
-            (0..observation.faults.len()).map(|fault| observation.down_ms(fault)).collect();
-        checked.down_ms = outages.and_then(|outages| outages.into_iter().max());
-        checked.failovers =
-            (0..observation.faults.len()).filter_map(|fault| observation.failover(fault)).collect();
     }
-    // A procedure is no event, so nothing says which writes must survive it.
-    if let (None, Some(after)) = (observation.event, &observation.after) {
-        checked.recovery(observation, &after.problems);
-    }
-    if let Some(reason) = &observation.stuck_rollout {
-        // An upgrade is judged by its data, and the user's cluster may have a node for the new pod.
-        let is_error = !observation.is_upgrade() && observation.skipped.is_none();
-        checked.report(
-            SymptomKind::StuckRollout,
-            is_error,
-            format!("the rollout does not finish: {reason}"),
-        );
-    }
+    checked.check_rollout(observation);
     if let Some(upgrade) = &observation.upgrade {
-        checked.upgrade(upgrade);
+        checked.check_upgrade(upgrade);
     }
+
     checked.fate = checked.pods.values().copied().max().unwrap_or(Fate::NotTried);
-    let errors = || checked.symptoms.iter().filter(|symptom| symptom.severity == Severity::Error);
-    // No stall makes a master refuse a password.
-    let is_refused = |symptom: &Symptom| {
-        matches!(&symptom.kind, SymptomKind::Unhealthy(problem) | SymptomKind::NotRecovered(problem) if problem.kind == ProblemKind::ReplicaNotSynced
-            && observation.logs.iter().any(|log| log.pod == problem.pod && log.ends_with_refused_login()))
-    };
-    if let (Some(stall), Some(first)) = (
-        &observation.stall,
-        errors().find(|symptom| symptom.kind.depends_on_time() && !is_refused(symptom)),
-    ) {
-        checked.undecided =
-            Some(format!("{STALLED} ({stall}), so this is no verdict: {}", first.text));
-        checked.stalled = true;
-    } else if checked.fate <= Fate::Waits
-        && (checked.acknowledged == 0 || observation.faults.is_empty())
-    {
-        checked.undecided =
-            Some("nothing was written or nothing was broken, so nothing was tested".into());
-    }
+    checked.withhold_unreliable_verdict(observation);
     checked
+}
+
+fn error_or_warning(is_error: bool) -> Severity {
+    if is_error { Severity::Error } else { Severity::Warning }
 }
 
 impl SymptomKind {
@@ -102,6 +73,7 @@ impl SymptomKind {
         matches!(self, Self::Lost { .. } | Self::LostInFlight { .. })
     }
 
+    /// Whether a slow machine could cause this symptom.
     pub(crate) fn depends_on_time(&self) -> bool {
         match self {
             Self::Unhealthy(problem) | Self::NotRecovered(problem) => {
@@ -114,355 +86,476 @@ impl SymptomKind {
 }
 
 impl Checked {
-    fn report(&mut self, kind: SymptomKind, is_error: bool, text: String) {
-        self.symptoms.push(Symptom {
-            kind,
-            severity: if is_error { Severity::Error } else { Severity::Warning },
-            text,
-        });
+    fn report(&mut self, kind: SymptomKind, severity: Severity, text: String) {
+        self.symptoms.push(Symptom { kind, severity, text });
     }
 
-    fn set_fate(&mut self, pod: &str, fate: Fate) {
-        let known = self.pods.entry(pod.to_owned()).or_insert(fate);
-        *known = fate.max(*known);
+    /// Sets the fate of a pod, unless it already has a worse one.
+    fn worsen_fate(&mut self, pod: &str, fate: Fate) {
+        let current = self.pods.entry(pod.to_owned()).or_insert(fate);
+        *current = fate.max(*current);
     }
 
-    /// Marks the pod if the problem is that a Redis under test is not up.
-    fn mark_down(&mut self, observation: &Observation, view: &View, problem: &Problem) {
-        let own = || {
-            view.members
-                .iter()
-                .filter(|member| !member.is_sentinel && member.workload == observation.workload)
-        };
-        if problem.kind.is_of_a_pod()
-            && own().any(|member| {
-                member.pod == problem.pod
-                    && member.container == problem.container
-                    && !(member.answers() && member.ready)
-            })
-        {
-            self.set_fate(&problem.pod, Fate::NeverStarts);
-        } else if problem.kind == ProblemKind::MissingPod
-            && own().next().is_none()
-            && observation.faults.is_empty()
-        {
-            self.set_fate(&observation.workload, Fate::NeverStarts);
+    /// Records the fate `NeverStarts` if the problem is that a Redis under test is not up.
+    fn mark_if_down(&mut self, observation: &Observation, view: &View, problem: &Problem) {
+        let tested: Vec<&Member> = view
+            .members
+            .iter()
+            .filter(|member| !member.is_sentinel && member.workload == observation.workload)
+            .collect();
+        let is_down = tested
+            .iter()
+            .filter(|member| member.pod == problem.pod && member.container == problem.container)
+            .any(|member| !member.answers() || !member.ready);
+        let never_had_pods = tested.is_empty() && observation.faults.is_empty();
+
+        if problem.kind.is_of_a_pod() && is_down {
+            self.worsen_fate(&problem.pod, Fate::NeverStarts);
+        } else if problem.kind == ProblemKind::MissingPod && never_had_pods {
+            self.worsen_fate(&observation.workload, Fate::NeverStarts);
         }
     }
 
-    /// What was wrong without any fault.
-    fn start(&mut self, observation: &Observation) {
+    /// Reports the problems that the deployment had before any fault.
+    fn check_startup(&mut self, observation: &Observation) {
         let before = &observation.before;
         for problem in &before.problems {
-            self.mark_down(observation, &before.view, problem);
-            // The user's cluster may have more nodes than this one, and the image of every sidecar.
-            let lacks_nodes =
-                before.problems.iter().any(|other| other.kind == ProblemKind::Unschedulable);
-            let lacks_image =
-                before.view.members.iter().any(|member| member.blocked_sidecar.is_some())
-                    && observation.crashes.is_empty();
-            let is_ours = match problem.kind {
-                ProblemKind::Unschedulable => true,
-                ProblemKind::MissingPod | ProblemKind::RefusesWrites => lacks_nodes || lacks_image,
-                _ => false,
-            };
-            let severity = if is_ours && before.view.masters().next().is_some() {
-                Severity::Untested
-            } else {
-                Severity::Error
-            };
-            self.symptoms.push(Symptom {
-                kind: SymptomKind::Unhealthy(problem.clone()),
-                severity,
-                text: problem.text.clone(),
-            });
+            self.mark_if_down(observation, &before.view, problem);
+            let severity = startup_severity(observation, problem);
+            self.report(SymptomKind::Unhealthy(problem.clone()), severity, problem.text.clone());
         }
+
         for (_, problem) in observation.crashed_sidecars(before) {
-            self.report(SymptomKind::Unhealthy(problem.clone()), true, problem.text);
+            self.report(SymptomKind::Unhealthy(problem.clone()), Severity::Error, problem.text);
         }
+
         for (start, early) in observation.early_starts.iter().enumerate() {
-            self.report(
-                SymptomKind::StartedEarly { start },
-                early.is_applied_with_redis,
-                format!("{} failed at its first start", early.workload),
-            );
-        }
-        if observation.formed_cluster {
-            let severity = match &observation.failed_job {
-                None => Severity::Warning,
-                // The stand-in for the Job's image may lack a tool.
-                Some((_, log)) if log.lines.is_empty() || log.lacks_program() => Severity::Untested,
-                // It may only need more time.
-                Some((_, log))
-                    if observation.failed_job_exit.is_none() && log.last_error().is_none() =>
-                {
-                    Severity::Untested
-                }
-                Some(_) => Severity::Error,
-            };
-            self.symptoms.push(Symptom {
-                kind: SymptomKind::ClusterNotFormed,
-                severity,
-                text: "no cluster node had slots".into(),
-            });
-        }
-        // A Cluster that is not healthy has a finding that says why.
-        if before.problems.is_empty() {
-            for (node, workload) in observation.outside_cluster.iter().enumerate() {
-                let text = format!("{workload} is not in the Cluster");
-                self.symptoms.push(Symptom {
-                    kind: SymptomKind::OutsideCluster { node },
-                    severity: Severity::Untested,
-                    text,
-                });
-            }
+            let severity = error_or_warning(early.is_applied_with_redis);
+            let text = format!("{} failed at its first start", early.workload);
+            self.report(SymptomKind::StartedEarly { start }, severity, text);
         }
     }
 
-    /// Parts that did not run, and Services that lead to replicas.
-    fn surroundings(&mut self, observation: &Observation) {
+    /// Reports a Redis Cluster that the run had to form, and workloads that are not part of it.
+    fn check_cluster_formation(&mut self, observation: &Observation) {
+        if observation.formed_cluster {
+            let severity = unformed_cluster_severity(observation);
+            self.report(
+                SymptomKind::ClusterNotFormed,
+                severity,
+                "no cluster node had slots".into(),
+            );
+        }
+
+        // An unhealthy Redis Cluster already has a finding that says why.
+        if !observation.before.problems.is_empty() {
+            return;
+        }
+        for (node, workload) in observation.outside_cluster.iter().enumerate() {
+            let text = format!("{workload} is not in the Cluster");
+            self.report(SymptomKind::OutsideCluster { node }, Severity::Untested, text);
+        }
+    }
+
+    fn check_left_out_containers(&mut self, observation: &Observation) {
         for (part, (workload, container, image)) in observation.left_out.iter().enumerate() {
             let text = format!(
                 "container {container} of {workload} was not tested: the image {image} is not \
                  available"
             );
-            self.symptoms.push(Symptom {
-                kind: SymptomKind::LeftOut { part },
-                severity: Severity::Untested,
-                text,
-            });
+            self.report(SymptomKind::LeftOut { part }, Severity::Untested, text);
         }
-        for (sample, service) in
-            observation.services.iter().enumerate().filter(|(_, service)| service.read_only > 0)
-        {
+    }
+
+    /// Reports Services that send writers to replicas.
+    fn check_services(&mut self, observation: &Observation) {
+        for (sample, service) in observation.services.iter().enumerate() {
+            if service.read_only == 0 {
+                continue;
+            }
+
             let text = format!(
                 "{} of {} connections to Service {} get READONLY",
                 service.read_only, service.connections, service.service
             );
-            self.report(
-                SymptomKind::ReadOnlyService { sample },
-                service.application.is_some(),
-                text,
-            );
+            let severity = error_or_warning(service.application.is_some());
+            self.report(SymptomKind::ReadOnlyService { sample }, severity, text);
         }
     }
 
-    fn upgrade(&mut self, upgrade: &Upgrade) {
-        for (update, refused) in upgrade.refused.iter().enumerate() {
-            let text = format!("{} is refused: {}", refused.object, refused.reason);
-            self.report(SymptomKind::Refused { update }, !refused.depends_on_cluster, text);
+    /// Judges everything that happened during and after the event.
+    fn check_event(&mut self, observation: &Observation, event: Event, after: &Settling) {
+        self.check_elections(observation, event);
+
+        let mut problems = after.problems.clone();
+        problems.extend(observation.problems_from_upgrade(after));
+        self.check_recovery(observation, after, &problems);
+
+        self.check_earlier_writes(observation, event);
+        self.in_flight(observation, event);
+        if let Some(capacity) = &observation.capacity {
+            self.capacity(observation, capacity);
         }
-        if let Some(version) = &upgrade.one_program {
-            let text = format!(
-                "{version} stood in for both {} and {}",
-                upgrade.images[0], upgrade.images[1]
-            );
-            self.symptoms.push(Symptom {
-                kind: SymptomKind::SameStandIn,
-                severity: Severity::Untested,
-                text,
-            });
-        }
-        if let Some(rollback) =
-            upgrade.rollback.as_ref().filter(|_| self.lost == 0 && self.recovered == Some(true))
-        {
-            let lost = (rollback.lost > 0).then(|| format!("{} writes are lost", rollback.lost));
-            if let Some(text) = rollback.failure.clone().or(lost) {
-                self.report(SymptomKind::RollbackFails, false, text);
-            }
-        }
+
+        let fault_count = observation.faults.len();
+        let outages: Option<Vec<u64>> =
+            (0..fault_count).map(|fault| observation.down_ms(fault)).collect();
+        self.down_ms = outages.and_then(|outages| outages.into_iter().max());
+        self.failovers = (0..fault_count).filter_map(|fault| observation.failover(fault)).collect();
     }
 
-    fn elections(&mut self, observation: &Observation, event: Event) {
+    fn check_elections(&mut self, observation: &Observation, event: Event) {
         for (index, fault) in observation.faults.iter().enumerate() {
             let Some(election) = &fault.election else { continue };
+
             // Several pods share a node by the scheduler's choice, which another cluster may make
             // differently.
-            let is_due = observation.promises_failover()
-                && (fault.pods.len() == 1 || event.spec().needs == Needs::Replicas);
+            let is_independent_of_scheduler =
+                fault.pods.len() == 1 || event.spec().needs == Needs::Replicas;
+            let severity =
+                error_or_warning(observation.promises_failover() && is_independent_of_scheduler);
+
             if election.promoted.is_none() {
                 let seconds = election.view.at_ms.saturating_sub(fault.at_ms) / 1000;
                 let text =
                     format!("no replica was promoted within {seconds} s after {}", fault.what);
-                self.report(SymptomKind::NotPromoted { fault: index }, is_due, text);
+                self.report(SymptomKind::NotPromoted { fault: index }, severity, text);
             } else if let Some(pod) = observation.sentinel_without_majority(fault) {
                 let text = format!("the Sentinel of {pod} had no majority after {}", fault.what);
-                self.report(SymptomKind::NoMajority { fault: index, pod }, is_due, text);
+                self.report(SymptomKind::NoMajority { fault: index, pod }, severity, text);
             }
+
             if let Some(problem) = &fault.stranded {
-                self.report(
-                    SymptomKind::NotRecovered(problem.clone()),
-                    is_due,
-                    format!("while the old master is away, {}", problem.text),
-                );
+                let text = format!("while the old master is away, {}", problem.text);
+                self.report(SymptomKind::NotRecovered(problem.clone()), severity, text);
             }
         }
     }
 
-    fn recovery(&mut self, observation: &Observation, problems: &[Problem]) {
-        let Some(after) = &observation.after else { return };
+    /// Reports the problems that remained at the end of the run.
+    fn check_recovery(
+        &mut self,
+        observation: &Observation,
+        after: &Settling,
+        problems: &[Problem],
+    ) {
         self.recovered = Some(problems.is_empty());
-        // A bare Pod does not set out to come back.
-        let is_bare = problems.iter().any(|problem| {
+
+        // A bare Pod has no controller, so it is not expected to come back.
+        let lost_bare_pod = problems.iter().any(|problem| {
             problem.kind == ProblemKind::MissingPod && problem.workload.starts_with("Pod ")
         });
+        let severity = error_or_warning(!lost_bare_pod);
+
         for problem in problems {
-            self.mark_down(observation, &after.view, problem);
-            self.report(
-                SymptomKind::NotRecovered(problem.clone()),
-                !is_bare,
-                format!("after {} s: {}", after.waited_ms / 1000, problem.text),
-            );
+            self.mark_if_down(observation, &after.view, problem);
+            let text = format!("after {} s: {}", after.waited_ms / 1000, problem.text);
+            self.report(SymptomKind::NotRecovered(problem.clone()), severity, text);
         }
     }
 
-    /// The writes made before the event.
-    fn data(&mut self, observation: &Observation, event: Event) {
-        let was_hit =
-            |pod: &String| observation.faults.iter().any(|fault| fault.pods.contains(pod));
-        let own = || {
-            observation
-                .before
-                .view
-                .redis()
-                .map(|(member, _)| member)
-                .filter(|member| member.workload == observation.workload)
-        };
+    /// Judges the writes that were made before the event, and sets the fate of each shard.
+    fn check_earlier_writes(&mut self, observation: &Observation, event: Event) {
+        let had_to_wait = observation.faults.iter().any(|fault| fault.waits);
+
         for (index, shard) in observation.shards.iter().enumerate() {
-            if observation.topology == Topology::Independent
-                && !was_hit(&shard.pod)
-                && shard.read_back.as_ref().is_some_and(|read| read.lost == 0)
-            {
-                // It ran on another node, so the event says nothing about it.
+            if observation.is_bystander(shard) {
                 self.acknowledged -= shard.acknowledged;
                 continue;
             }
+
             let fate = match &shard.read_back {
                 None => Fate::NeverStarts,
-                Some(read) if read.lost > 0 => {
-                    let before = &observation.before.view;
-                    let masters = before.masters().filter(|(master, _)| master.pod == shard.pod);
-                    let had_copy = event.spec().needs == Needs::Replicas
-                        || masters
-                            .flat_map(|(master, _)| before.replicas_of(master))
-                            .any(|(replica, _)| !was_hit(&replica.pod));
-                    let replicated = (observation.promises_failover() && had_copy)
-                        .then(|| "a replica had the data and could take over".to_owned());
-                    let promise = shard
-                        .persistence
-                        .promise(event)
-                        .or(replicated)
-                        .or_else(|| observation.kept_on_node(shard));
-                    let promise =
-                        promise.filter(|_| observation.setting_that_drops_data().is_none());
-                    let text = promise.as_ref().map_or_else(
-                        || read.summary.clone(),
-                        |promise| format!("{promise}, and yet: {}", read.summary),
-                    );
-                    self.report(SymptomKind::Lost { shard: index }, promise.is_some(), text);
-                    self.lost += read.lost;
+                Some(read_back) if read_back.lost > 0 => {
+                    let guarantee = observation.data_guarantee(shard, event);
+                    self.report_loss(index, read_back, guarantee);
                     Fate::Loses
                 }
-                Some(_) if observation.faults.iter().any(|fault| fault.waits) => Fate::Waits,
+                Some(_) if had_to_wait => Fate::Waits,
                 Some(_) => Fate::Keeps,
             };
             if fate == Fate::NeverStarts && self.recovered == Some(true) {
                 self.undecided = Some(format!("the data of {} could not be read back", shard.pod));
             }
-            // A workload of replicas is listed by its own pod.
-            let listed = own()
-                .find(|member| member.pod == shard.pod)
-                .or_else(|| own().find(|member| was_hit(&member.pod)));
-            self.set_fate(listed.map_or(&shard.pod, |member| &member.pod), fate);
+            self.worsen_fate(observation.listed_pod(shard), fate);
+        }
+    }
+
+    /// Reports lost writes. The loss is an error if it breaks a guarantee.
+    fn report_loss(&mut self, shard: usize, read_back: &ReadBack, guarantee: Option<String>) {
+        let severity = error_or_warning(guarantee.is_some());
+        let text = match guarantee {
+            Some(guarantee) => format!("{guarantee}, and yet: {}", read_back.summary),
+            None => read_back.summary.clone(),
+        };
+        self.report(SymptomKind::Lost { shard }, severity, text);
+        self.lost += read_back.lost;
+    }
+
+    fn check_rollout(&mut self, observation: &Observation) {
+        let Some(reason) = &observation.stuck_rollout else { return };
+
+        // An upgrade is judged by its data, and the user's cluster may have a node for the new pod.
+        let severity = error_or_warning(!observation.is_upgrade() && observation.skipped.is_none());
+        let text = format!("the rollout does not finish: {reason}");
+        self.report(SymptomKind::StuckRollout, severity, text);
+    }
+
+    fn check_upgrade(&mut self, upgrade: &Upgrade) {
+        for (update, refused) in upgrade.refused.iter().enumerate() {
+            let severity = error_or_warning(!refused.depends_on_cluster);
+            let text = format!("{} is refused: {}", refused.object, refused.reason);
+            self.report(SymptomKind::Refused { update }, severity, text);
+        }
+
+        if let Some(version) = &upgrade.one_program {
+            let [old_image, new_image] = &upgrade.images;
+            let text = format!("{version} stood in for both {old_image} and {new_image}");
+            self.report(SymptomKind::SameStandIn, Severity::Untested, text);
+        }
+
+        let upgrade_succeeded = self.lost == 0 && self.recovered == Some(true);
+        if upgrade_succeeded && let Some(rollback) = &upgrade.rollback {
+            if let Some(failure) = &rollback.failure {
+                self.report(SymptomKind::RollbackFails, Severity::Warning, failure.clone());
+            } else if rollback.lost > 0 {
+                let text = format!("{} writes are lost", rollback.lost);
+                self.report(SymptomKind::RollbackFails, Severity::Warning, text);
+            }
+        }
+    }
+
+    /// Marks the result as undecided if a stall may have caused an error, or if the run passed
+    /// without testing anything.
+    fn withhold_unreliable_verdict(&mut self, observation: &Observation) {
+        if let Some(stall) = &observation.stall
+            && let Some(error) =
+                self.symptoms.iter().find(|symptom| stall_may_explain(observation, symptom))
+        {
+            self.undecided =
+                Some(format!("{STALLED} ({stall}), so this is no verdict: {}", error.text));
+            self.stalled = true;
+            return;
+        }
+
+        let tested_nothing = self.acknowledged == 0 || observation.faults.is_empty();
+        if self.fate <= Fate::Waits && tested_nothing {
+            self.undecided =
+                Some("nothing was written or nothing was broken, so nothing was tested".into());
         }
     }
 }
 
-impl Observation {
-    /// A sidecar that crashes keeps its pod out of every Service.
-    fn crashed_sidecars<'s>(&self, settled: &'s Settling) -> Vec<(&'s Member, Problem)> {
-        let is_down = |member: &Member| {
-            settled
-                .problems
-                .iter()
-                .any(|problem| problem.kind == ProblemKind::Crash && problem.pod == member.pod)
-        };
-        let mut all = Vec::new();
-        for member in settled.view.members.iter().filter(|member| {
-            member.answers() && member.blocked_sidecar.is_some() && !is_down(member)
-        }) {
-            let crash = self.crashes.iter().find(|crash| crash.pod == member.pod);
-            all.extend(crash.map(|crash| {
-                (member, Problem::of(ProblemKind::Crash, member, crash.text.clone()))
-            }));
-        }
-        all
+/// Returns the severity of a problem that the deployment had before any fault.
+fn startup_severity(observation: &Observation, problem: &Problem) -> Severity {
+    let before = &observation.before;
+
+    // The user's cluster may have more nodes than this one, and the image of every sidecar.
+    let lacks_nodes = before.problems.iter().any(|other| other.kind == ProblemKind::Unschedulable);
+    let lacks_image = before.view.members.iter().any(|member| member.blocked_sidecar.is_some())
+        && observation.crashes.is_empty();
+    let is_due_to_test_cluster = match problem.kind {
+        ProblemKind::Unschedulable => true,
+        ProblemKind::MissingPod | ProblemKind::RefusesWrites => lacks_nodes || lacks_image,
+        _ => false,
+    };
+
+    let has_master = before.view.masters().next().is_some();
+    if is_due_to_test_cluster && has_master { Severity::Untested } else { Severity::Error }
+}
+
+/// Returns the severity of a Redis Cluster that the manifests did not form.
+fn unformed_cluster_severity(observation: &Observation) -> Severity {
+    let Some((_, log)) = &observation.failed_job else { return Severity::Warning };
+
+    // The stand-in for the Job's image may lack a tool.
+    let may_lack_tool = log.lines.is_empty() || log.lacks_program();
+    let may_need_more_time = observation.failed_job_exit.is_none() && log.last_error().is_none();
+    if may_lack_tool || may_need_more_time { Severity::Untested } else { Severity::Error }
+}
+
+/// Whether the symptom is an error that a stalled machine may have caused.
+fn stall_may_explain(observation: &Observation, symptom: &Symptom) -> bool {
+    if symptom.severity != Severity::Error || !symptom.kind.depends_on_time() {
+        return false;
     }
 
-    /// What the new manifests of an upgrade start with and the old ones did not. Recovery alone
-    /// takes that for their healthy state.
-    fn problems_of_upgrade(&self, after: &Settling) -> Vec<Problem> {
+    // No stall makes a master refuse a password.
+    match &symptom.kind {
+        SymptomKind::Unhealthy(problem) | SymptomKind::NotRecovered(problem) => {
+            !observation.is_refused_replica(problem)
+        }
+        _ => true,
+    }
+}
+
+impl Observation {
+    /// Whether the problem is a replica that cannot sync because the master refuses its login.
+    fn is_refused_replica(&self, problem: &Problem) -> bool {
+        problem.kind == ProblemKind::ReplicaNotSynced
+            && self.logs.iter().any(|log| log.pod == problem.pod && log.ends_with_refused_login())
+    }
+
+    /// Returns each member that runs beside a crashing sidecar, with the resulting problem. Such a
+    /// sidecar keeps its pod out of every Service.
+    fn crashed_sidecars<'s>(&self, settled: &'s Settling) -> Vec<(&'s Member, Problem)> {
+        let mut crashed = Vec::new();
+        for member in &settled.view.members {
+            let is_already_reported = settled
+                .problems
+                .iter()
+                .any(|problem| problem.kind == ProblemKind::Crash && problem.pod == member.pod);
+            if !member.answers() || member.blocked_sidecar.is_none() || is_already_reported {
+                continue;
+            }
+
+            if let Some(crash) = self.crashes.iter().find(|crash| crash.pod == member.pod) {
+                crashed.push((member, Problem::of(ProblemKind::Crash, member, crash.text.clone())));
+            }
+        }
+        crashed
+    }
+
+    /// Returns the problems that the new manifests of an upgrade have from their start, and that
+    /// the old ones did not have. The wait for recovery misses them, because it takes that start
+    /// for the healthy state.
+    fn problems_from_upgrade(&self, after: &Settling) -> Vec<Problem> {
         if !self.is_upgrade() {
             return Vec::new();
         }
-        let is_new = |member: &Member| {
-            self.before.view.members.iter().all(|old| old.blocked_sidecar != member.blocked_sidecar)
-        };
-        let crashes = self.crashed_sidecars(after).into_iter().filter(|(member, _)| is_new(member));
-        let mut problems: Vec<Problem> = crashes.map(|(_, problem)| problem).collect();
-        if let [.., last] = self.masters_split_by_upgrade()[..] {
-            problems.push(Problem::of(
-                ProblemKind::SeveralMasters,
-                last,
-                format!("there are several masters: {}", after.view),
-            ));
+
+        let mut problems = Vec::new();
+        let old_members = &self.before.view.members;
+        for (member, problem) in self.crashed_sidecars(after) {
+            let is_new =
+                old_members.iter().all(|old| old.blocked_sidecar != member.blocked_sidecar);
+            if is_new {
+                problems.push(problem);
+            }
+        }
+
+        if let Some(master) = self.masters_split_by_upgrade().pop() {
+            let text = format!("there are several masters: {}", after.view);
+            problems.push(Problem::of(ProblemKind::SeveralMasters, master, text));
         }
         problems
     }
 
-    /// The independent masters that an upgrade has made of one; empty if it has not.
+    /// Returns the masters if an upgrade has turned one master into several independent ones, and
+    /// an empty list otherwise.
     pub(crate) fn masters_split_by_upgrade(&self) -> Vec<&Member> {
-        let had_one = self.is_upgrade() && self.before.view.masters().count() == 1;
-        let after = self.after.iter().filter(|after| {
-            had_one && after.problems.is_empty() && after.view.topology() == Topology::Independent
-        });
-        after.flat_map(|after| after.view.masters()).map(|(member, _)| member).collect()
+        let Some(after) = &self.after else { return Vec::new() };
+
+        let upgraded_one_master = self.is_upgrade() && self.before.view.masters().count() == 1;
+        let settled_as_independent =
+            after.problems.is_empty() && after.view.topology() == Topology::Independent;
+        if !upgraded_one_master || !settled_as_independent {
+            return Vec::new();
+        }
+        after.view.masters().map(|(member, _)| member).collect()
     }
 
-    /// Whether the manifests set out to replace a lost master.
+    fn was_hit(&self, pod: &str) -> bool {
+        self.faults.iter().flat_map(|fault| &fault.pods).any(|victim| victim == pod)
+    }
+
+    /// Whether the shard is an independent master that no fault hit and that kept its data. It ran
+    /// on another node, so the event says nothing about it.
+    fn is_bystander(&self, shard: &Shard) -> bool {
+        let kept_data = shard.read_back.as_ref().is_some_and(|read_back| read_back.lost == 0);
+        self.topology == Topology::Independent && !self.was_hit(&shard.pod) && kept_data
+    }
+
+    /// Returns the pod under which the shard's fate is listed. That is the master, unless the
+    /// workload under test has only replicas: then it is one of its pods that a fault hit.
+    fn listed_pod<'o>(&'o self, shard: &'o Shard) -> &'o str {
+        let tested: Vec<&Member> = self
+            .before
+            .view
+            .redis()
+            .map(|(member, _)| member)
+            .filter(|member| member.workload == self.workload)
+            .collect();
+        if tested.iter().any(|member| member.pod == shard.pod) {
+            return &shard.pod;
+        }
+
+        match tested.into_iter().find(|member| self.was_hit(&member.pod)) {
+            Some(member) => &member.pod,
+            None => &shard.pod,
+        }
+    }
+
+    /// Returns why the shard's data should have survived the event; `None` if the manifests accept
+    /// its loss.
+    fn data_guarantee(&self, shard: &Shard, event: Event) -> Option<String> {
+        if self.setting_that_drops_data().is_some() {
+            return None;
+        }
+        if let Some(guarantee) = shard.persistence.promise(event) {
+            return Some(guarantee);
+        }
+
+        let had_copy = event.spec().needs == Needs::Replicas || self.has_spared_replica(shard);
+        if self.promises_failover() && had_copy {
+            return Some("a replica had the data and could take over".to_owned());
+        }
+        self.host_path_guarantee(shard)
+    }
+
+    /// Whether the shard had a replica that was in sync and that no fault hit.
+    fn has_spared_replica(&self, shard: &Shard) -> bool {
+        let before = &self.before.view;
+        before
+            .masters()
+            .filter(|(master, _)| master.pod == shard.pod)
+            .flat_map(|(master, _)| before.replicas_of(master))
+            .any(|(replica, _)| !self.was_hit(&replica.pod))
+    }
+
+    /// Whether the manifests are meant to replace a lost master.
     fn promises_failover(&self) -> bool {
-        self.topology == Topology::Sentinel
-            || (self.topology == Topology::Cluster || self.operator.is_some())
-                && self.before.view.replicas().next().is_some()
+        if self.topology == Topology::Sentinel {
+            return true;
+        }
+        let can_promote = self.topology == Topology::Cluster || self.operator.is_some();
+        can_promote && self.before.view.replicas().next().is_some()
     }
 
-    /// Why an upgrade should have kept data that is in a directory of the node; `None` if the pod
-    /// moved.
-    fn kept_on_node(&self, shard: &Shard) -> Option<String> {
-        let node = |view: &View, pod: &str| {
-            view.members.iter().find(|member| member.pod == pod).map(|member| member.node.clone())
-        };
-        let stayed = node(&self.before.view, &shard.pod)
-            == node(&self.after.as_ref()?.view, &shard.read_back.as_ref()?.pod);
-        let is_stored = shard.persistence.storage == Storage::HostPath
-            && (shard.persistence.append_only || shard.persistence.snapshots);
-        (self.upgrade.is_some() && stayed && is_stored)
-            .then(|| "the data is in a directory of the same node".to_owned())
+    /// Returns why an upgrade should have kept data that is in a directory of the node. Returns
+    /// `None` if that does not apply, for example because the pod moved to another node.
+    fn host_path_guarantee(&self, shard: &Shard) -> Option<String> {
+        let persistence = &shard.persistence;
+        let writes_files = persistence.append_only || persistence.snapshots;
+        let is_stored_on_node = persistence.storage == Storage::HostPath && writes_files;
+        if self.upgrade.is_none() || !is_stored_on_node {
+            return None;
+        }
+
+        let old_node = node_of(&self.before.view, &shard.pod);
+        let new_node = node_of(&self.after.as_ref()?.view, &shard.read_back.as_ref()?.pod);
+        (old_node == new_node).then(|| "the data is in a directory of the same node".to_owned())
     }
 
-    /// From a fault until the next one.
+    /// Returns the period from the fault with this index until the next fault.
     fn window(&self, fault: usize) -> Range<u64> {
-        self.faults[fault].at_ms..self.faults.get(fault + 1).map_or(u64::MAX, |next| next.at_ms)
+        let end_ms = self.faults.get(fault + 1).map_or(u64::MAX, |next| next.at_ms);
+        self.faults[fault].at_ms..end_ms
     }
 
-    /// The first view in which a shard had two writable masters, unless they stayed, which is a
-    /// symptom.
+    /// Returns the first view in which a shard had two writable masters for a while. Returns `None`
+    /// if they were still there at the end, because that is reported as a symptom.
     pub(crate) fn passing_split_brain(&self) -> Option<&View> {
-        self.before.view.replicas().next()?;
-        self.after.as_ref().filter(|after| {
-            after.problems.iter().all(|problem| problem.kind != ProblemKind::SeveralMasters)
-        })?;
-        self.views.iter().find(|view| view.has_two_masters(self.before.view.masters().count()))
+        let after = self.after.as_ref()?;
+        let had_replicas = self.before.view.replicas().next().is_some();
+        let is_permanent =
+            after.problems.iter().any(|problem| problem.kind == ProblemKind::SeveralMasters);
+        if !had_replicas || is_permanent {
+            return None;
+        }
+
+        let shards = self.before.view.masters().count();
+        self.views.iter().find(|view| view.has_two_masters(shards))
     }
 
     fn had_two_masters(&self, fault: usize) -> bool {
@@ -472,56 +565,76 @@ impl Observation {
             .any(|view| self.window(fault).contains(&view.at_ms) && view.has_two_masters(shards))
     }
 
-    /// A surviving Sentinel that counts dead ones, and so needs more votes than there are Sentinels
-    /// left.
+    /// Returns the pod of a surviving Sentinel that counts dead ones, and so needs more votes than
+    /// there are Sentinels left.
     fn sentinel_without_majority(&self, fault: &Fault) -> Option<String> {
-        let (view, deployed) =
-            (&fault.election.as_ref()?.view, self.before.view.sentinels().count() as u64);
-        let is_lost = |pod: &String| {
-            fault.pods.contains(pod) && !view.sentinels().any(|(member, _)| member.pod == *pod)
-        };
         let before = self.view_before(fault)?;
-        let left = before.sentinels().filter(|(member, _)| !is_lost(&member.pod)).count() as u64;
-        let (member, _) = view.monitors().find(|(_, monitor)| {
-            monitor.other_sentinels >= deployed && monitor.votes_needed() > left
+        let during = &fault.election.as_ref()?.view;
+
+        let deployed = self.before.view.sentinels().count() as u64;
+        let mut surviving: u64 = 0;
+        for (sentinel, _) in before.sentinels() {
+            let still_answers = during.sentinels().any(|(member, _)| member.pod == sentinel.pod);
+            if still_answers || !fault.pods.contains(&sentinel.pod) {
+                surviving += 1;
+            }
+        }
+
+        let (sentinel, _) = during.monitors().find(|(_, monitor)| {
+            monitor.other_sentinels >= deployed && monitor.votes_needed() > surviving
         })?;
-        Some(member.pod.clone())
+        Some(sentinel.pod.clone())
     }
 
-    /// What became of the master at this fault; `None` if it stayed master and no other was
-    /// awaited.
+    /// Describes the failover after the fault with this index. Returns `None` if the master kept
+    /// its role and the run did not wait for another one.
     fn failover(&self, index: usize) -> Option<Failover> {
-        let (fault, window) = (&self.faults[index], self.window(index));
+        let fault = &self.faults[index];
         let before = self.view_before(fault)?;
-        let end = self
-            .views
-            .iter()
-            .chain(self.after.as_ref().map(|after| &after.view))
-            .rfind(|view| view.at_ms <= window.end)?;
-        let (old, _) = before.masters().find(|(member, _)| member.pod == fault.master)?;
+        let end = self.last_view_until(self.window(index).end)?;
+        let (old_master, _) = before.masters().find(|(member, _)| member.pod == fault.master)?;
+
+        let old_replicas: Vec<&Member> =
+            before.replicas_of(old_master).map(|(replica, _)| replica).collect();
         let successor = end
             .masters()
-            .map(|(member, _)| member)
-            .find(|member| before.replicas_of(old).any(|(replica, _)| replica.pod == member.pod));
+            .map(|(master, _)| master)
+            .find(|master| old_replicas.iter().any(|replica| replica.pod == master.pod));
         let new_master = match &fault.election {
             Some(election) => election.promoted.clone(),
             None => Some(successor?.pod.clone()),
         };
+
+        let lost = self
+            .shards
+            .iter()
+            .flat_map(|shard| self.losses(shard))
+            .filter(|loss| loss.fault == index)
+            .map(|loss| loss.writes.count)
+            .sum();
         Some(Failover {
             fault: fault.what.clone(),
-            old_master: old.pod.clone(),
+            old_master: old_master.pod.clone(),
             new_master,
             down_ms: self.down_ms(index),
-            lost: self
-                .shards
-                .iter()
-                .flat_map(|shard| self.losses(shard))
-                .filter(|(fault, _)| *fault == index)
-                .map(|(_, lost)| lost.count)
-                .sum(),
+            lost,
             two_masters: self.had_two_masters(index),
             rejoined: successor
-                .is_some_and(|new| end.replicas_of(new).count() >= before.replicas_of(old).count()),
+                .is_some_and(|master| end.replicas_of(master).count() >= old_replicas.len()),
         })
     }
+
+    /// Returns the last view that was taken no later than `end_ms`.
+    fn last_view_until(&self, end_ms: u64) -> Option<&View> {
+        if let Some(after) = &self.after
+            && after.view.at_ms <= end_ms
+        {
+            return Some(&after.view);
+        }
+        self.views.iter().rfind(|view| view.at_ms <= end_ms)
+    }
+}
+
+fn node_of<'v>(view: &'v View, pod: &str) -> Option<&'v str> {
+    view.members.iter().find(|member| member.pod == pod).map(|member| member.node.as_str())
 }

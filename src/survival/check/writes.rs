@@ -1,190 +1,269 @@
-//! Judges the writes made during an event: the clients' outage, and whether the settings allow what
-//! was lost.
+//! Judges the writes made during an event: how long clients could not write, and whether the
+//! settings allow the writes that were lost.
+//!
+//! Some loss is by design. For example, replication is asynchronous, so a failover may lose the
+//! latest writes. A loss is an error only if it lasts longer than the settings allow.
 
+use super::error_or_warning;
 use crate::survival::{
     Event,
     events::{Destroys, Replacement},
     observation::{Observation, Shard, WriteOutcome, Writes},
     result::{Checked, InFlight, SymptomKind},
-    view::Topology,
+    view::{Topology, View},
 };
+use std::{collections::BTreeMap, ops::Range};
 
 /// How far a healthy replica, or the append-only file with `appendfsync everysec`, may be behind.
 const LAG_MS: u64 = 2000;
 /// A Sentinel demotes a second master after four announcements (8 s) and its next `INFO` (10 s).
 const DEMOTION_MS: u64 = 18_000;
+/// The limit of an allowance that accepts any loss.
+const UNLIMITED: u64 = u64::MAX;
+const DEFAULT_CLUSTER_NODE_TIMEOUT_MS: u64 = 15_000;
+const DEFAULT_MAX_LAG_SECONDS: u64 = 10;
+
+/// Consecutive acknowledged writes that were lost.
+pub(super) struct LostStretch<'o> {
+    /// The index of the fault that ended the stretch.
+    pub(super) fault: usize,
+    pub(super) writes: &'o Writes,
+}
+
+impl LostStretch<'_> {
+    fn duration_ms(&self) -> u64 {
+        (self.writes.until_ms - self.writes.from_ms).max(1)
+    }
+}
 
 /// A loss that the settings allow.
 struct Allowance {
-    by: String,
+    /// The setting or mechanism that explains the loss.
+    reason: String,
+    /// The longest stretch of writes that may be lost.
     limit_ms: u64,
     /// A setting would prevent or limit the loss, so it deserves a warning.
     is_avoidable: bool,
 }
 
+impl Allowance {
+    fn avoidable(reason: &str, limit_ms: u64) -> Self {
+        Self { reason: reason.into(), limit_ms, is_avoidable: true }
+    }
+
+    fn accepted(reason: &str, limit_ms: u64) -> Self {
+        Self { reason: reason.into(), limit_ms, is_avoidable: false }
+    }
+}
+
 impl Observation {
-    /// How long the clients of the worst shard could not write because of this fault. `None` if
-    /// only the run ended it, or nothing did.
+    /// Returns how long the clients of the worst shard could not write because of this fault.
+    /// Returns `None` if the outage never ended, or ended only because the run undid the fault.
     pub(super) fn down_ms(&self, fault: usize) -> Option<u64> {
-        let recovered = self.after.as_ref().is_some_and(|after| after.problems.is_empty());
         let outage = self.outage(&self.window(fault))?;
-        (!self.faults[fault].waits && (recovered || !outage.is_open)).then_some(outage.down_ms)
+        let recovered = self.after.as_ref().is_some_and(|after| after.problems.is_empty());
+        let never_ended = outage.is_open && !recovered;
+        if self.faults[fault].waits || never_ended {
+            return None;
+        }
+        Some(outage.down_ms)
     }
 
-    /// Each stretch of lost writes, with the fault that ended it.
-    pub(super) fn losses<'o>(
-        &'o self,
-        shard: &'o Shard,
-    ) -> impl Iterator<Item = (usize, &'o Writes)> {
-        shard
-            .writes
-            .iter()
-            .enumerate()
-            .filter(|(_, writes)| writes.outcome == WriteOutcome::Lost)
-            .map(|(index, lost)| {
-                let end_ms = shard.writes.get(index + 1).map_or(lost.until_ms, |next| next.from_ms);
-                (self.faults.iter().rposition(|fault| fault.at_ms <= end_ms).unwrap_or(0), lost)
-            })
+    /// Returns each stretch of lost writes of a shard, in order.
+    pub(super) fn losses<'o>(&self, shard: &'o Shard) -> Vec<LostStretch<'o>> {
+        let mut losses = Vec::new();
+        for (index, writes) in shard.writes.iter().enumerate() {
+            if writes.outcome != WriteOutcome::Lost {
+                continue;
+            }
+
+            let end_ms = shard.writes.get(index + 1).map_or(writes.until_ms, |next| next.from_ms);
+            let fault = self.faults.iter().rposition(|fault| fault.at_ms <= end_ms).unwrap_or(0);
+            losses.push(LostStretch { fault, writes });
+        }
+        losses
     }
 
-    /// How many writes from before the faults are lost, and the longest that one fault lost of the
-    /// later ones.
+    /// Returns two measures of lost data: the number of lost writes from before the faults, and
+    /// the longest period of later writes, in milliseconds, that a single fault lost.
     pub(crate) fn loss(&self) -> (usize, u64) {
-        let of_shard = |shard| {
-            let mut spans = std::collections::BTreeMap::new();
-            for (fault, lost) in self.losses(shard) {
-                spans.entry(fault).or_insert(lost.from_ms..lost.until_ms).end = lost.until_ms;
-            }
-            spans.into_values().map(|span| (span.end - span.start).max(1)).max()
-        };
-        let earlier =
-            self.shards.iter().flat_map(|shard| &shard.read_back).map(|read| read.lost).sum();
-        (earlier, self.shards.iter().filter_map(of_shard).max().unwrap_or(0))
+        let read_backs = self.shards.iter().filter_map(|shard| shard.read_back.as_ref());
+        let lost_before = read_backs.map(|read_back| read_back.lost).sum();
+        let longest_ms = self.shards.iter().filter_map(|shard| self.longest_loss_ms(shard)).max();
+        (lost_before, longest_ms.unwrap_or(0))
     }
 
-    /// Whether the loss may come from two Redis that had the same data open.
-    fn overlaps(&self, event: Event, fault: usize) -> bool {
+    /// Returns the longest period from the first to the last write that one fault lost; `None` if
+    /// the shard lost no write during the event.
+    fn longest_loss_ms(&self, shard: &Shard) -> Option<u64> {
+        let mut period_by_fault: BTreeMap<usize, Range<u64>> = BTreeMap::new();
+        for LostStretch { fault, writes } in self.losses(shard) {
+            let period = period_by_fault.entry(fault).or_insert(writes.from_ms..writes.until_ms);
+            period.end = writes.until_ms;
+        }
+        period_by_fault.into_values().map(|period| (period.end - period.start).max(1)).max()
+    }
+
+    /// Whether a loss at this fault may come from two Redis servers that had the same data open.
+    fn may_have_overlapped(&self, event: Event, fault: usize) -> bool {
+        let spec = event.spec();
+        if self.had_two_masters(fault) || spec.destroys == Destroys::Nothing {
+            return true;
+        }
+
+        // A Deployment starts the new pod while the old one is still shutting down.
         let is_replaced_at_once =
-            self.workload.starts_with("Deployment ") && event.spec().destroys == Destroys::Pod;
-        let is_single = !self.promises_failover();
-        self.had_two_masters(fault)
-            || event.spec().destroys == Destroys::Nothing
-            || is_single && is_replaced_at_once && event.spec().graceful
+            self.workload.starts_with("Deployment ") && spec.destroys == Destroys::Pod;
+        is_replaced_at_once && spec.graceful && !self.promises_failover()
     }
 
-    /// What the settings allow, the tightest first.
-    fn allowances(&self, shard: &Shard, event: Event, overlaps: bool) -> Vec<Allowance> {
-        let number = |name: &str, default: u64| {
-            shard.config.get(name).and_then(|value| value.parse().ok()).unwrap_or(default)
-        };
-        let allow =
-            |by: &str, limit_ms, is_avoidable| Allowance { by: by.into(), limit_ms, is_avoidable };
-        let fsync = shard.config.get("appendfsync").map_or("everysec", String::as_str);
-        // Replication loses writes only when a replica is promoted.
-        let was_replica =
-            |pod: &String| self.before.view.replicas().any(|(replica, _)| replica.pod == *pod);
-        let promoted = self
-            .views
-            .iter()
-            .any(|view| view.masters().any(|(master, _)| was_replica(&master.pod)));
-        let is_unsynced =
-            self.capacity.as_ref().is_some_and(|capacity| capacity.dropped_bytes.is_some())
-                && shard.persistence.append_only
-                && fsync != "always";
-        let mut allowances = Vec::from_iter(match (promoted, overlaps) {
-            _ if is_unsynced => Some(allow(
-                &format!("appendfsync {fsync}"),
-                if fsync == "no" { u64::MAX } else { LAG_MS },
-                true,
-            )),
-            (true, true) if self.topology == Topology::Cluster => Some(allow(
-                "cluster-node-timeout",
-                2 * number("cluster-node-timeout", 15_000) + LAG_MS,
-                false,
-            )),
-            (true, true)
-                if number("min-replicas-to-write", 0) > 0
-                    && number("min-replicas-max-lag", 10) > 0 =>
-            {
-                // A master that is not isolated keeps its replicas until the Sentinels take them
-                // away.
-                let demotion_ms =
-                    if event.spec().destroys == Destroys::Nothing { 0 } else { DEMOTION_MS };
-                Some(allow(
-                    "min-replicas-max-lag",
-                    number("min-replicas-max-lag", 10) * 1000 + 2 * LAG_MS + demotion_ms,
-                    false,
-                ))
-            }
-            (true, true) => {
-                Some(allow("a split brain without min-replicas-to-write", u64::MAX, true))
-            }
-            (true, false) => Some(allow("asynchronous replication", LAG_MS, false)),
-            (false, true) => Some(allow("the overlap of two pods", LAG_MS, true)),
-            (false, false) if event.spec().graceful => None,
-            // The new pod may load the data while the old Redis still takes writes. No
-            // `appendfsync` prevents that.
-            (false, false) if event.traits().replacement == Some(Replacement::Forced) => {
-                Some(allow("a forced deletion", LAG_MS, false))
-            }
-            (false, false) => (shard.persistence.append_only && fsync != "always")
-                .then(|| allow(&format!("appendfsync {fsync}"), LAG_MS, false)),
-        });
-        allowances.splice(
-            ..0,
-            self.setting_that_drops_data().map(|setting| allow(&setting, u64::MAX, true)),
-        );
+    fn has_promoted_replica(&self) -> bool {
+        let old_replicas: Vec<&String> =
+            self.before.view.replicas().map(|(replica, _)| &replica.pod).collect();
+        let mut masters = self.views.iter().flat_map(View::masters);
+        masters.any(|(master, _)| old_replicas.contains(&&master.pod))
+    }
+
+    /// Returns the losses that the settings allow, in the order in which they are tried.
+    fn allowances(&self, shard: &Shard, event: Event, overlapped: bool) -> Vec<Allowance> {
+        let mut allowances = Vec::new();
+        if let Some(setting) = self.setting_that_drops_data() {
+            allowances.push(Allowance::avoidable(&setting, UNLIMITED));
+        }
+        if let Some(allowance) = self.event_allowance(shard, event, overlapped) {
+            allowances.push(allowance);
+        }
         if shard.persistence.promise(event).is_none() {
-            allowances.push(allow("its persistence", u64::MAX, true));
+            allowances.push(Allowance::avoidable("its persistence", UNLIMITED));
         }
         allowances
+    }
+
+    /// Returns the loss that follows from the way in which Redis was stopped or replaced; `None` if
+    /// no write should be lost.
+    fn event_allowance(&self, shard: &Shard, event: Event, overlapped: bool) -> Option<Allowance> {
+        let fsync = shard.config.get("appendfsync").map_or("everysec", String::as_str);
+        let fsync_setting = format!("appendfsync {fsync}");
+        let syncs_late = shard.persistence.append_only && fsync != "always";
+
+        let had_power_cut =
+            self.capacity.as_ref().is_some_and(|capacity| capacity.dropped_bytes.is_some());
+        if had_power_cut && syncs_late {
+            let limit_ms = if fsync == "no" { UNLIMITED } else { LAG_MS };
+            return Some(Allowance::avoidable(&fsync_setting, limit_ms));
+        }
+
+        // Replication loses writes only when a replica is promoted.
+        if self.has_promoted_replica() {
+            if overlapped {
+                return Some(self.split_brain_allowance(shard, event));
+            }
+            return Some(Allowance::accepted("asynchronous replication", LAG_MS));
+        }
+
+        if overlapped {
+            return Some(Allowance::avoidable("the overlap of two pods", LAG_MS));
+        }
+        if event.spec().graceful {
+            return None;
+        }
+        // The new pod may load the data while the old Redis still takes writes. No `appendfsync`
+        // prevents that.
+        if event.traits().replacement == Some(Replacement::Forced) {
+            return Some(Allowance::accepted("a forced deletion", LAG_MS));
+        }
+        syncs_late.then(|| Allowance::accepted(&fsync_setting, LAG_MS))
+    }
+
+    /// Returns how long the old master may accept writes although a replica has been promoted.
+    fn split_brain_allowance(&self, shard: &Shard, event: Event) -> Allowance {
+        let number = |name: &str| shard.config.get(name)?.parse::<u64>().ok();
+
+        if self.topology == Topology::Cluster {
+            let timeout_ms =
+                number("cluster-node-timeout").unwrap_or(DEFAULT_CLUSTER_NODE_TIMEOUT_MS);
+            return Allowance::accepted("cluster-node-timeout", 2 * timeout_ms + LAG_MS);
+        }
+
+        let min_replicas = number("min-replicas-to-write").unwrap_or(0);
+        let max_lag_seconds = number("min-replicas-max-lag").unwrap_or(DEFAULT_MAX_LAG_SECONDS);
+        if min_replicas == 0 || max_lag_seconds == 0 {
+            return Allowance::avoidable("a split brain without min-replicas-to-write", UNLIMITED);
+        }
+
+        // A master that is not isolated keeps its replicas until the Sentinels take them away.
+        let is_isolated = event.spec().destroys == Destroys::Nothing;
+        let demotion_ms = if is_isolated { 0 } else { DEMOTION_MS };
+        let limit_ms = max_lag_seconds * 1000 + 2 * LAG_MS + demotion_ms;
+        Allowance::accepted("min-replicas-max-lag", limit_ms)
     }
 }
 
 impl Checked {
+    /// Counts the writes made during the event, and reports the lost ones.
     pub(super) fn in_flight(&mut self, observation: &Observation, event: Event) {
-        let (mut all, mut is_allowed) = (InFlight::default(), true);
+        let mut totals = InFlight::default();
+        let mut are_all_allowed = true;
+
         for (index, shard) in observation.shards.iter().enumerate() {
-            let Some(earlier) = &shard.read_back else { continue };
-            let acknowledged = shard
-                .writes
-                .iter()
-                .filter(|writes| !matches!(writes.outcome, WriteOutcome::Failed(_)));
-            all.acknowledged += acknowledged.map(|writes| writes.count).sum::<usize>();
-            for (fault, lost) in observation.losses(shard) {
-                let (lost_ms, two_masters) =
-                    ((lost.until_ms - lost.from_ms).max(1), observation.overlaps(event, fault));
-                // If earlier writes are gone too, both have the same cause.
-                let allowances = if earlier.lost == 0 {
-                    observation.allowances(shard, event, two_masters)
+            let Some(read_back) = &shard.read_back else { continue };
+            totals.acknowledged += count_acknowledged(&shard.writes);
+
+            for loss in observation.losses(shard) {
+                // If earlier writes are gone too, both have the same cause, and it is reported
+                // with the earlier writes.
+                let allowed_by = if read_back.lost == 0 {
+                    self.judge_loss(observation, event, index, &loss)
                 } else {
-                    Vec::new()
+                    None
                 };
-                let allowance =
-                    allowances.into_iter().find(|allowance| lost_ms <= allowance.limit_ms);
-                if earlier.lost == 0
-                    && allowance.as_ref().is_none_or(|allowance| allowance.is_avoidable)
-                {
-                    let text = format!(
-                        "{} writes that Redis acknowledged during the event are lost ({lost_ms} \
-                         ms)",
-                        lost.count
-                    );
-                    self.report(
-                        SymptomKind::LostInFlight { shard: index, two_masters },
-                        allowance.is_none(),
-                        text,
-                    );
-                }
-                is_allowed &= allowance.is_some();
-                all.lost += lost.count;
-                if lost_ms > all.lost_ms {
-                    (all.lost_ms, all.allowed_by) =
-                        (lost_ms, allowance.map(|allowance| allowance.by));
+
+                are_all_allowed &= allowed_by.is_some();
+                totals.lost += loss.writes.count;
+                if loss.duration_ms() > totals.lost_ms {
+                    totals.lost_ms = loss.duration_ms();
+                    totals.allowed_by = allowed_by;
                 }
             }
         }
-        all.allowed_by.take_if(|_| !is_allowed);
-        self.in_flight = (all.acknowledged > 0).then_some(all);
+
+        if !are_all_allowed {
+            totals.allowed_by = None;
+        }
+        self.in_flight = (totals.acknowledged > 0).then_some(totals);
     }
+
+    /// Reports a loss as an error if the settings do not allow it, and as a warning if it is
+    /// avoidable. Returns the reason why the loss is allowed, if it is.
+    fn judge_loss(
+        &mut self,
+        observation: &Observation,
+        event: Event,
+        shard: usize,
+        loss: &LostStretch<'_>,
+    ) -> Option<String> {
+        let lost_ms = loss.duration_ms();
+        let two_masters = observation.may_have_overlapped(event, loss.fault);
+        let allowances = observation.allowances(&observation.shards[shard], event, two_masters);
+        let allowance = allowances.into_iter().find(|allowance| lost_ms <= allowance.limit_ms);
+
+        if allowance.as_ref().is_none_or(|allowance| allowance.is_avoidable) {
+            let text = format!(
+                "{} writes that Redis acknowledged during the event are lost ({lost_ms} ms)",
+                loss.writes.count
+            );
+            let severity = error_or_warning(allowance.is_none());
+            self.report(SymptomKind::LostInFlight { shard, two_masters }, severity, text);
+        }
+        allowance.map(|allowance| allowance.reason)
+    }
+}
+
+/// Counts the acknowledged writes, including those that were lost later.
+fn count_acknowledged(history: &[Writes]) -> usize {
+    history
+        .iter()
+        .filter(|writes| !matches!(writes.outcome, WriteOutcome::Failed(_)))
+        .map(|writes| writes.count)
+        .sum()
 }

@@ -1,4 +1,5 @@
-//! What is known of each event without running it.
+//! The static description of each event: its names, its help text, which deployments it applies to
+//! and what it destroys. The fields are documented at [`Spec`].
 
 use super::{Destroys, Fills, Master, Needs, Replacement, Spec, Traits};
 use crate::manifest::{Index, ManifestSet, Workload, roles::Redis};
@@ -148,17 +149,16 @@ pub(super) const POWER_CUT: Spec = Spec {
     help: "All nodes of Redis lose their power while clients write, and what was not synced is \
            dropped. Runs only when named.",
     compose: Some("power cut"),
-    traits: Traits {
-        decided_by: |_, redis| {
-            settings(redis, &["appendfsync", "no-appendfsync-on-rewrite", "aof-load-truncated"])
-        },
-        ..Traits::NONE
-    },
+    traits: Traits { decided_by: power_cut_settings, ..Traits::NONE },
     needs: Needs::Request,
     destroys: Destroys::Memory,
     graceful: false,
     disruptive: true,
 };
+
+fn power_cut_settings(_set: &ManifestSet, redis: &Redis) -> Value {
+    setting_values(redis, &["appendfsync", "no-appendfsync-on-rewrite", "aof-load-truncated"])
+}
 
 pub(super) const MEMORY_FULL: Spec = Spec {
     name: "memory-full",
@@ -177,10 +177,10 @@ fn memory_full_settings(set: &ManifestSet, redis: &Redis) -> Value {
     if redis.maxmemory() == Some(None) {
         return Value::Null;
     }
-    json!([
-        settings(redis, &["maxmemory", "maxmemory-policy"]),
-        redis.memory_limit(&Index::of(set))
-    ])
+
+    let settings = setting_values(redis, &["maxmemory", "maxmemory-policy"]);
+    let memory_limit = redis.memory_limit(&Index::of(set));
+    json!([settings, memory_limit])
 }
 
 pub(super) const DISK_FULL: Spec = Spec {
@@ -202,7 +202,9 @@ fn disk_full_settings(set: &ManifestSet, redis: &Redis) -> Value {
         "auto-aof-rewrite-min-size",
         "stop-writes-on-bgsave-error",
     ];
-    json!([settings(redis, &names), redis.claim_size(&Index::of(set)).map(|(bytes, _)| bytes)])
+    let settings = setting_values(redis, &names);
+    let claim_bytes = redis.claim_size(&Index::of(set)).map(|(bytes, _)| bytes);
+    json!([settings, claim_bytes])
 }
 
 pub(super) const RESTART_AT_CAPACITY: Spec = Spec {
@@ -222,14 +224,17 @@ pub(super) const RESTART_AT_CAPACITY: Spec = Spec {
 };
 
 fn restart_at_capacity_settings(set: &ManifestSet, redis: &Redis) -> Value {
-    let id = &redis.server.id;
-    let field = |pointer: String| set.get(&id.workload).and_then(|workload| workload.at(&pointer));
-    let grace = set.get(&id.workload).and_then(Workload::of).and_then(|workload| {
-        field(format!("{}/terminationGracePeriodSeconds", workload.pod_spec()))
-    });
+    let container = &redis.server.id;
+    let object = set.get(&container.workload);
+    let field = |pointer: String| object.and_then(|object| object.at(&pointer));
+
+    let grace_period = match object.and_then(Workload::of) {
+        Some(workload) => field(format!("{}/terminationGracePeriodSeconds", workload.pod_spec())),
+        None => None,
+    };
     let probes = ["startupProbe", "livenessProbe", "readinessProbe"]
-        .map(|probe| field(format!("{}/{probe}", id.pointer)));
-    json!([settings(redis, &["maxmemory"]), probes, grace])
+        .map(|probe| field(format!("{}/{probe}", container.pointer)));
+    json!([setting_values(redis, &["maxmemory"]), probes, grace_period])
 }
 
 pub(super) const BACKUP_RESTORED: Spec = Spec {
@@ -244,10 +249,13 @@ pub(super) const BACKUP_RESTORED: Spec = Spec {
     disruptive: false,
 };
 
-/// The values of these settings, for [`Traits::decided_by`].
-fn settings(redis: &Redis, names: &[&str]) -> Value {
-    names
-        .iter()
-        .map(|name| json!(redis.server.config.setting(name).map(|setting| &setting.values)))
-        .collect()
+/// Returns a JSON array with the values of these Redis settings, for [`Traits::decided_by`]. A
+/// setting that is not set is `null`.
+fn setting_values(redis: &Redis, names: &[&str]) -> Value {
+    let mut values = Vec::new();
+    for name in names {
+        let setting = redis.server.config.setting(name);
+        values.push(json!(setting.map(|setting| &setting.values)));
+    }
+    Value::Array(values)
 }

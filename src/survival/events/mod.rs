@@ -1,4 +1,7 @@
 //! The registry of events. It describes them and runs none: `injectors` does that.
+//!
+//! An event is something that happens to Redis while clients write, such as a deleted pod or a
+//! drained node. Other modules ask for a property of an event instead of matching on the event.
 
 mod catalogue;
 
@@ -7,9 +10,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{fmt, str::FromStr};
 
+/// Defines [`Event`] from a list of its variants, each with its entry in the catalogue.
 macro_rules! registry {
     ($($variant:ident => $spec:path,)+) => {
-        /// Something that can happen to a Redis, in the order of the report.
+        /// Something that can happen to a Redis. The variants are in the order of the report.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
         #[serde(rename_all = "kebab-case")]
         #[non_exhaustive]
@@ -50,36 +54,39 @@ registry! {
     BackupRestored => catalogue::BACKUP_RESTORED,
 }
 
-/// All that the rest of the program knows about an event.
+/// The static description of an event.
 pub(crate) struct Spec {
+    /// The name on the command line, such as `pod-deleted`.
     name: &'static str,
     help: &'static str,
-    /// Its name for users of Docker Compose; `None` if it does not run by default there.
+    /// The name shown to users of Docker Compose. `None` if the event does not run by default
+    /// there.
     compose: Option<&'static str>,
     pub(crate) traits: Traits,
     pub(crate) needs: Needs,
     pub(crate) destroys: Destroys,
-    /// Redis gets SIGTERM and its grace period.
+    /// Whether Redis gets SIGTERM and its grace period.
     pub(crate) graceful: bool,
-    /// It stops or cordons nodes, so it needs the cluster for itself.
+    /// Whether the event stops or cordons nodes, and so needs exclusive use of the cluster.
     pub(crate) disruptive: bool,
 }
 
-/// Properties that few events have.
+/// Properties that only a few events have.
 pub(crate) struct Traits {
-    /// Its other name, for users of Docker Compose.
+    /// A second name on the command line, for users of Docker Compose.
     alias: Option<&'static str>,
-    /// Its name in Docker Compose if the data lies in the container itself.
+    /// The name shown to users of Docker Compose if the data is in the container, not on a volume.
     pub(crate) compose_without_volume: Option<&'static str>,
-    /// It hits one service, while its Compose commands act on all unless they name one.
+    /// Whether the event affects only one service. Its Compose commands act on all services unless
+    /// they name one.
     pub(crate) hits_one_service: bool,
     pub(crate) master: Option<Master>,
     pub(crate) replacement: Option<Replacement>,
     pub(crate) fills: Option<Fills>,
-    /// It drains or stops a node, so the cluster must keep its spare ones.
+    /// Whether the event drains or stops a node, so that the cluster must keep its spare nodes.
     pub(crate) hits_node: bool,
-    /// The settings that decide the result. `gate` runs an event on request if a change touches
-    /// them.
+    /// Returns the settings that decide the event's result. If a change touches them, `gate` runs
+    /// the event even though it otherwise runs only on request.
     pub(crate) decided_by: fn(&ManifestSet, &Redis) -> Value,
 }
 
@@ -96,11 +103,11 @@ impl Traits {
     };
 }
 
-/// How an event keeps the master away, so that a replica should take over.
+/// How an event makes the master unavailable, so that a replica should take over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Master {
     Down,
-    /// Only clients reach it.
+    /// Only clients can reach the master.
     Isolated,
 }
 
@@ -113,7 +120,7 @@ pub(crate) enum Replacement {
     Forced,
 }
 
-/// What an event at a limit fills.
+/// The resource that a capacity event fills.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fills {
     Memory,
@@ -122,16 +129,16 @@ pub(crate) enum Fills {
     DataSet,
 }
 
-/// The deployments that an event can happen to.
+/// The kind of deployment that an event applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Needs {
     Any,
     SeveralPods,
     Replicas,
     OldManifests,
-    /// Any, but only if the user asks for it.
+    /// Any deployment, but only if the user asks for the event.
     Request,
-    /// One whose manifests restore a backup.
+    /// A deployment whose manifests restore a backup.
     Restore,
 }
 
@@ -141,7 +148,7 @@ impl Needs {
     }
 }
 
-/// What an event takes away. Each includes the ones before it.
+/// The state that an event destroys. Each variant includes the ones before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Destroys {
     Nothing,
@@ -154,31 +161,31 @@ pub(crate) enum Destroys {
 }
 
 impl Event {
-    /// `pod-deleted`.
+    /// Returns the name on the command line, such as `pod-deleted`.
     #[must_use]
     pub fn name(self) -> &'static str {
         self.spec().name
     }
 
-    /// Whether it runs only when it is named. Its fate covers every write, not only those made
-    /// before it.
+    /// Whether the event runs only when the user names it. The result of such an event covers every
+    /// write, not only the writes made before the event.
     pub(crate) fn is_on_request(self) -> bool {
         self.spec().needs == Needs::Request
     }
 
-    /// What happens, in one sentence.
+    /// Returns a short description of the event.
     #[must_use]
     pub fn meaning(self) -> &'static str {
         self.spec().help
     }
 
-    /// `pod deleted`.
+    /// Returns the name with spaces, such as `pod deleted`.
     #[must_use]
     pub fn words(self) -> String {
         self.name().replace('-', " ")
     }
 
-    /// Its other name, for users of Docker Compose.
+    /// Returns the event's second name, for users of Docker Compose.
     pub(crate) fn alias(self) -> Option<&'static str> {
         self.traits().alias
     }
@@ -187,22 +194,22 @@ impl Event {
         &self.spec().traits
     }
 
-    /// Whether it begins with old manifests and applies the new ones over them.
+    /// Whether the event starts with old manifests and applies the new ones over them.
     pub(crate) fn changes_manifests(self) -> bool {
         self.spec().needs == Needs::OldManifests
     }
 
-    /// Whether `--data-size` applies to it.
+    /// Whether `--data-size` applies to the event.
     pub(crate) fn uses_data_size(self) -> bool {
         matches!(self.traits().fills, Some(Fills::Volume | Fills::DataSet))
     }
 
-    /// The event that [`Self::words`] names.
+    /// The inverse of [`Self::words`].
     pub(crate) fn from_words(words: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|event| event.words() == words)
     }
 
-    /// The Docker Compose commands that do the same to a service, if there are any.
+    /// Returns the Docker Compose commands that do the same to a service, if there are any.
     #[must_use]
     pub fn in_compose(self) -> Option<&'static str> {
         self.spec().compose
@@ -219,11 +226,13 @@ impl FromStr for Event {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let names = || Self::ALL.iter().map(|event| event.name()).collect::<Vec<_>>().join(", ");
-        Self::ALL
-            .iter()
-            .copied()
-            .find(|event| event.name() == text || event.alias() == Some(text))
-            .ok_or_else(|| format!("events are {}", names()))
+        for &event in Self::ALL {
+            if event.name() == text || event.alias() == Some(text) {
+                return Ok(event);
+            }
+        }
+
+        let names: Vec<&str> = Self::ALL.iter().map(|event| event.name()).collect();
+        Err(format!("events are {}", names.join(", ")))
     }
 }

@@ -1,4 +1,5 @@
-//! Stops and starts the container of a Compose service, for events, faults and procedures alike.
+//! Stops and starts the container of a Compose service. Events, fault steps and runbook procedures
+//! all use these functions.
 
 use super::{FaultError, PROOF, kill_container, terminate_container};
 use crate::{
@@ -9,39 +10,42 @@ use crate::{
 use serde_json::Value;
 use std::time::Duration;
 
-/// Lets the container start again after its next end, whatever its restart policy. The kubelet of a
-/// cluster does that anyway.
+/// Makes the container restart after its next exit, whatever its restart policy. On a cluster this
+/// does nothing, because the kubelet restarts the container anyway.
 pub(crate) async fn order_restart(
     target: &dyn Target,
     container: &ContainerRef,
 ) -> Result<(), TargetError> {
     match target.order(container, Order::Start).await {
         Err(TargetError::Unsupported(_)) => Ok(()),
-        ordered => ordered,
+        result => result,
     }
 }
 
-/// Ends the container and keeps it stopped. It gets SIGTERM first if it has a grace period. Returns
-/// whether it outlived that.
+/// Stops the container and keeps it stopped. With a grace period, it gets SIGTERM before SIGKILL.
+/// Returns whether the container outlived the grace period.
 pub(crate) async fn stop_container(
     target: &dyn Target,
     container: &ContainerRef,
     grace: Option<Duration>,
 ) -> Result<bool, FaultError> {
     target.order(container, Order::Stop).await?;
-    let ended = match grace {
+
+    let result = match grace {
         Some(grace) => terminate_container(target, container, grace).await,
         None => kill_container(target, container, Kill::Kill).await.map(|_| false),
     };
-    let has_outlived_grace = match ended {
+    let has_outlived_grace = match result {
         Err(FaultError::Target(TargetError::Missing(_))) => false,
-        ended => ended?,
+        result => result?,
     };
+
     await_container(target, container, "stop", PROOF, |status| !status.is_running()).await?;
     Ok(has_outlived_grace)
 }
 
-/// Starts a container unless it runs. The proof is a new process, which may have failed since.
+/// Starts a container unless it is running, and waits until the pod's status shows a new process.
+/// That process may already have failed.
 pub(crate) async fn start_container(
     target: &dyn Target,
     container: &ContainerRef,
@@ -52,28 +56,29 @@ pub(crate) async fn start_container(
     if before.is_running() {
         return Ok(());
     }
+
     target.order(container, order).await?;
     await_container(target, container, "start", 3 * PROOF, |status| status.id != before.id).await
 }
 
-/// Waits until the status of the container shows something.
+/// Waits until `is_done` accepts the status of the container. `verb` names the awaited change in
+/// the timeout message, such as "stop".
 pub(crate) async fn await_container(
     target: &dyn Target,
     container: &ContainerRef,
     verb: &str,
-    limit: Duration,
+    timeout: Duration,
     is_done: impl Fn(&ContainerStatus<'_>) -> bool,
 ) -> Result<(), FaultError> {
     let poll = || async {
         let pod: Value = target.get(&pod_of(container)).await?.unwrap_or_default();
         let status = ContainerStatus::of(&pod, &container.container);
-        Ok(if is_done(&status) {
-            Look::Ready(())
-        } else {
-            Look::NotYet(format!("{:?}", status.state))
-        })
+        if is_done(&status) {
+            return Ok(Look::Ready(()));
+        }
+        Ok(Look::NotYet(format!("{:?}", status.state)))
     };
-    Until::within(limit).on(target.changes()).met(format!("{container} to {verb}"), poll).await
+    Until::within(timeout).on(target.changes()).met(format!("{container} to {verb}"), poll).await
 }
 
 fn pod_of(container: &ContainerRef) -> ObjectKey {

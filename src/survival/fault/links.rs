@@ -1,4 +1,5 @@
-//! Links cut and healed, with a request over them as proof.
+//! Cuts and restores network links between pods. The caller supplies a function that sends one
+//! request over the links, and the results of such requests prove that the change took effect.
 
 use super::{FaultError, PROOF};
 use crate::{
@@ -11,98 +12,108 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What became of a question that was sent over a link.
+/// The result of a test request that was sent over a link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Canary {
-    /// The peer answered, if only by a refusal: packets go both ways.
+    /// The peer answered, possibly with a refusal, so packets pass in both directions.
     Heard(String),
-    /// Nobody said anything for as long as one waited.
+    /// No answer came before the timeout.
     Lost(String),
 }
 
-/// Cuts links, or lets them lose packets; proof is that a question was heard before and one is lost
-/// now. A refusal is no proof: a peer that refuses is reached. Gives the moment from which on none
-/// of them let everything through: on a cluster they are cut one node after the other.
+/// Cuts links, or makes them lose packets. As proof, one request must be answered before the cut
+/// and one must be lost after it. A refusal does not count as lost, because the peer was reached.
+///
+/// Returns the time from which all the links are affected. On a cluster they are cut one node after
+/// the other.
 ///
 /// # Errors
-/// [`FaultError`] when the peer does not answer before, or still answers.
+/// [`FaultError`] if the peer does not answer before the cut, or still answers after it.
 pub async fn cut_off<F>(
     target: &dyn Target,
     links: &[Link],
-    lost: Loss,
-    ask: impl Fn() -> F,
+    loss: Loss,
+    send_request: impl Fn() -> F,
 ) -> Result<Instant, FaultError>
 where
     F: Future<Output = Result<Canary, FaultError>>,
 {
-    is_heard(&ask, 1).await?;
-    target.cut(links, lost).await?;
-    let since = Instant::now();
-    is_lost(&ask, lost).await.map(|()| since)
+    await_answers(&send_request, 1).await?;
+
+    target.cut(links, loss).await?;
+    let cut_at = Instant::now();
+
+    await_lost_request(&send_request, loss).await?;
+    Ok(cut_at)
 }
 
-async fn is_lost<F>(ask: &impl Fn() -> F, lost: Loss) -> Result<(), FaultError>
+/// Sends requests until one is lost.
+async fn await_lost_request<F>(send_request: &impl Fn() -> F, loss: Loss) -> Result<(), FaultError>
 where
     F: Future<Output = Result<Canary, FaultError>>,
 {
-    let for_chance = match lost {
+    let extra_time = match loss {
         Loss::Every => Duration::ZERO,
         // Most requests get through, and one takes two seconds on a busy cluster.
         Loss::OneIn(packets) => Duration::from_secs(10) * packets.get().into(),
     };
-    Until::within(PROOF + for_chance)
-        .met("a question to be lost on its link", || async {
-            Ok(match ask().await? {
-                Canary::Lost(_) => Look::Ready(()),
-                Canary::Heard(answer) => Look::NotYet(format!("it is answered: {answer}")),
-            })
-        })
-        .await
+
+    let poll = || async {
+        match send_request().await? {
+            Canary::Lost(_) => Ok(Look::Ready(())),
+            Canary::Heard(answer) => Ok(Look::NotYet(format!("it is answered: {answer}"))),
+        }
+    };
+    Until::within(PROOF + extra_time).met("a question to be lost on its link", poll).await
 }
 
-/// Heals links that lost these packets; proof is that a question is heard again, and so many in a
-/// row where only some were lost that fewer than one time in a hundred it would be chance.
+/// Restores links that were cut with this `loss`. As proof, a request must be answered again. If
+/// only some packets were lost, so many requests in a row must be answered that the chance of a
+/// coincidence is below 1%.
 ///
 /// # Errors
-/// [`FaultError`] when one is still lost.
+/// [`FaultError`] if requests are still lost.
 pub async fn reconnect<F>(
     target: &dyn Target,
     links: &[Link],
-    lost: Loss,
-    ask: impl Fn() -> F,
+    loss: Loss,
+    send_request: impl Fn() -> F,
 ) -> Result<(), FaultError>
 where
     F: Future<Output = Result<Canary, FaultError>>,
 {
     target.heal(links).await?;
-    let in_a_row = match lost {
+
+    let in_a_row = match loss {
         Loss::Every => 1,
-        // A question that goes one way and an answer that goes the other.
+        // Each try has a packet in each direction: the request and its answer.
         Loss::OneIn(packets) => 3 * u32::from(packets.get()),
     };
-    is_heard(&ask, in_a_row).await
+    await_answers(&send_request, in_a_row).await
 }
 
-async fn is_heard<F>(ask: &impl Fn() -> F, in_a_row: u32) -> Result<(), FaultError>
+/// Sends requests until `in_a_row` consecutive ones are answered.
+async fn await_answers<F>(send_request: &impl Fn() -> F, in_a_row: u32) -> Result<(), FaultError>
 where
     F: Future<Output = Result<Canary, FaultError>>,
 {
-    let heard = AtomicU32::new(0);
-    // Each of them takes a moment.
-    Until::within(PROOF + Duration::from_secs(in_a_row.into()))
-        .met("a question to be heard at the other end of a link", || async {
-            if let Canary::Lost(silence) = ask().await? {
-                heard.store(0, Ordering::Relaxed);
-                return Ok(Look::NotYet(silence));
-            }
-            let heard = heard.fetch_add(1, Ordering::Relaxed) + 1;
-            Ok(if heard >= in_a_row {
-                Look::Ready(())
-            } else {
-                Look::NotYet(format!("{heard} of {in_a_row} were heard in a row"))
-            })
-        })
-        .await
+    let streak = AtomicU32::new(0);
+    let poll = || async {
+        if let Canary::Lost(reason) = send_request().await? {
+            streak.store(0, Ordering::Relaxed);
+            return Ok(Look::NotYet(reason));
+        }
+
+        let answered = streak.fetch_add(1, Ordering::Relaxed) + 1;
+        if answered >= in_a_row {
+            return Ok(Look::Ready(()));
+        }
+        Ok(Look::NotYet(format!("{answered} of {in_a_row} were heard in a row")))
+    };
+
+    // Allow one more second for each request.
+    let timeout = PROOF + Duration::from_secs(in_a_row.into());
+    Until::within(timeout).met("a question to be heard at the other end of a link", poll).await
 }
 
 #[cfg(test)]
@@ -130,6 +141,6 @@ mod tests {
                 Canary::Lost("silent".into())
             })
         };
-        assert_eq!(is_lost(&ask, loss).await.is_ok(), is_proven);
+        assert_eq!(await_lost_request(&ask, loss).await.is_ok(), is_proven);
     }
 }

@@ -1,12 +1,19 @@
 //! Breaks things on purpose through the target's verbs, with proof that each fault happened; it
 //! judges no guarantee.
+//!
+//! A function here asks the [`Target`] to do something, such as delete a pod or stop a node, and
+//! then polls until the effect is visible. If the effect does not show in time, the function fails
+//! with [`FaultError::Unproved`].
 
 mod container;
 mod links;
 mod replacement;
 
 use crate::{
-    base::wait::{Look, TimedOut, Until},
+    base::{
+        time::rfc3339,
+        wait::{Look, TimedOut, Until},
+    },
     manifest::{ObjectKey, json},
     survival::traffic::TrafficError,
     targets::{Capability, ContainerRef, Kill, Process, Target, TargetError},
@@ -17,21 +24,21 @@ pub(crate) use replacement::{
     Suspension, can_suspend, is_placeholder, resume_replacement, suspend_replacement,
 };
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-/// A fault could not be done, or not be proved.
+/// A fault could not be injected, or could not be proved.
 #[derive(Debug, thiserror::Error)]
 pub enum FaultError {
     /// The target refused or failed.
     #[error(transparent)]
     Target(#[from] TargetError),
-    /// Nobody could ask whether it happened.
+    /// The client that checks the fault failed.
     #[error(transparent)]
     Traffic(#[from] TrafficError),
-    /// Something keeps pods where they are.
+    /// A drain cannot evict a pod.
     #[error("a drain does not come to its end: {0}")]
     Kept(String),
-    /// It was asked to happen, and nothing shows that it did.
+    /// The fault was requested, but its effect did not show in time.
     #[error("the fault is not proved: {0}")]
     Unproved(#[from] TimedOut),
 }
@@ -39,57 +46,66 @@ pub enum FaultError {
 /// How a pod is deleted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deletion {
-    /// SIGTERM, the grace period, SIGKILL.
+    /// Gracefully: SIGTERM, then SIGKILL after the grace period.
     InOrder,
-    /// `--force --grace-period=0`.
+    /// As by `kubectl delete --force --grace-period=0`.
     ByForce,
 }
 
-/// How long a proof may take beyond what the pod's own grace allows: signals and status travel in
-/// milliseconds locally, in seconds on a cluster.
+/// How long the effect of a fault may take to show, on top of the pod's grace period. Signals and
+/// status updates take milliseconds locally, but seconds on a cluster.
 const PROOF: Duration = Duration::from_secs(20);
-/// The controller manager's grace for a silent node is 50 s by default, and its round 5 s.
+/// How long the cluster may take to notice a stopped node. By default the controller manager waits
+/// 50 s for a silent node, and checks every 5 s.
 pub(crate) const NODE_MONITOR: Duration = Duration::from_secs(60);
-/// How long a drain asks again for a pod that a disruption budget protects.
+/// How long a drain retries the eviction of a pod that a disruption budget protects.
 pub(crate) const DRAIN: Duration = Duration::from_secs(60);
-/// As often as `kubectl drain` asks again.
-const AGAIN: Duration = Duration::from_secs(5);
+/// The interval at which `kubectl drain` retries an eviction.
+const EVICTION_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Kubernetes' default for `terminationGracePeriodSeconds`.
+const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(30);
+/// How long Kubernetes leaves a pod on an unreachable node by default.
+const DEFAULT_TOLERATION: Duration = Duration::from_secs(300);
 
-/// Deletes the pod; proof is that its UID is gone.
+/// Deletes the pod and waits until no pod has its UID.
 ///
 /// # Errors
-/// [`FaultError`] when it is still there after its grace period and the time for a proof.
+/// [`FaultError`] if the pod still exists some time after its grace period.
 pub async fn delete_pod(target: &dyn Target, pod: &Value, how: Deletion) -> Result<(), FaultError> {
-    let asked = match how {
+    let grace_override = match how {
         Deletion::InOrder => None,
         Deletion::ByForce => Some(Duration::ZERO),
     };
-    target.delete(&key_of(pod), asked).await?;
+    target.delete(&key_of(pod), grace_override).await?;
     is_gone(target, pod).await
 }
 
-/// Waits until the pod is gone that was asked to terminate.
+/// Waits until a terminating pod is gone.
 pub(crate) async fn is_gone(target: &dyn Target, pod: &Value) -> Result<(), FaultError> {
-    let (key, uid) = (key_of(pod), &pod["metadata"]["uid"]);
-    Until::within(grace_period(pod) + PROOF)
-        .on(target.changes())
-        .met(format!("{key} to be gone"), || async {
-            Ok(match target.get(&key).await? {
-                Some(now) if now["metadata"]["uid"] == *uid => {
-                    Look::NotYet(format!("it is {}", now["status"]["phase"]))
-                }
-                _ => Look::Ready(()),
-            })
-        })
-        .await
+    let key = key_of(pod);
+    let poll = || async {
+        match get_same_pod(target, pod).await? {
+            Some(current) => Ok(Look::NotYet(format!("it is {}", current["status"]["phase"]))),
+            None => Ok(Look::Ready(())),
+        }
+    };
+
+    let timeout = grace_period(pod) + PROOF;
+    Until::within(timeout).on(target.changes()).met(format!("{key} to be gone"), poll).await
 }
 
-/// Sends the signal to the container's main process; proof is another process under the same pod,
-/// or the container's end.
+/// Returns the current state of the pod, or `None` if it is gone. A new pod with the same name does
+/// not count.
+async fn get_same_pod(target: &dyn Target, pod: &Value) -> Result<Option<Value>, TargetError> {
+    let current = target.get(&key_of(pod)).await?;
+    Ok(current.filter(|current| current["metadata"]["uid"] == pod["metadata"]["uid"]))
+}
+
+/// Sends the signal to the container's main process, and waits until the container has exited or
+/// runs a new process. Returns the old process.
 ///
 /// # Errors
-/// [`FaultError`] when the same process still runs after the pod's grace period and the time for a
-/// proof.
+/// [`FaultError`] if the same process still runs some time after the default grace period.
 pub async fn kill_container(
     target: &dyn Target,
     container: &ContainerRef,
@@ -97,35 +113,36 @@ pub async fn kill_container(
 ) -> Result<Process, FaultError> {
     let before = target.process(container).await?;
     target.kill(container, how).await?;
-    Until::within(Duration::from_secs(30) + PROOF)
-        .on(target.changes())
-        .met(
-            format!(
-                "another process in {container} than that of {}",
-                crate::base::time::rfc3339(before.started)
-            ),
-            || async {
-                match target.process(container).await {
-                    Ok(now) if now.restarts > before.restarts || now.started > before.started => {
-                        Ok(Look::Ready(()))
-                    }
-                    Ok(now) => Ok(Look::NotYet(format!(
-                        "restarts {}, started {}",
-                        now.restarts,
-                        crate::base::time::rfc3339(now.started)
-                    ))),
-                    // Between the end and the restart there is no process: that is proof as well.
-                    Err(TargetError::Missing(_)) => Ok(Look::Ready(())),
-                    Err(error) => Err(FaultError::from(error)),
-                }
-            },
-        )
-        .await?;
+
+    let awaited =
+        format!("another process in {container} than that of {}", rfc3339(before.started));
+    let poll = || poll_restart(target, container, &before);
+    Until::within(DEFAULT_GRACE_PERIOD + PROOF).on(target.changes()).met(awaited, poll).await?;
     Ok(before)
 }
 
+/// Returns `Ready` if the container runs a later process than `before`, or none.
+async fn poll_restart(
+    target: &dyn Target,
+    container: &ContainerRef,
+    before: &Process,
+) -> Result<Look<()>, FaultError> {
+    let current = match target.process(container).await {
+        Ok(process) => process,
+        // There is no process between the exit and the restart. That proves the kill too.
+        Err(TargetError::Missing(_)) => return Ok(Look::Ready(())),
+        Err(error) => return Err(error.into()),
+    };
+
+    if current.restarts > before.restarts || current.started > before.started {
+        return Ok(Look::Ready(()));
+    }
+    Ok(Look::NotYet(format!("restarts {}, started {}", current.restarts, rfc3339(current.started))))
+}
+
 pub(crate) fn grace_period(pod: &Value) -> Duration {
-    Duration::from_secs(pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap_or(30))
+    let seconds = pod["spec"]["terminationGracePeriodSeconds"].as_u64();
+    seconds.map_or(DEFAULT_GRACE_PERIOD, Duration::from_secs)
 }
 
 /// Sends SIGTERM, and SIGKILL after the grace period, as the kubelet does. Returns whether SIGKILL
@@ -137,56 +154,68 @@ pub(crate) async fn terminate_container(
 ) -> Result<bool, FaultError> {
     let before = target.process(container).await?;
     target.kill(container, Kill::Term).await?;
-    let poll = || async {
-        match target.process(container).await {
-            Ok(now) if now == before => Ok(Look::NotYet("it runs".into())),
-            Ok(_) | Err(TargetError::Missing(_)) => Ok(Look::Ready(())),
-            Err(error) => Err(FaultError::from(error)),
-        }
-    };
-    match Until::within(grace)
-        .on(target.changes())
-        .met(format!("{container} to end by SIGTERM"), poll)
-        .await
-    {
-        Err(FaultError::Unproved(_)) => match kill_container(target, container, Kill::Kill).await {
-            // It ended before the pod's status showed that.
-            Err(FaultError::Target(TargetError::Missing(_))) => Ok(false),
-            killed => killed.map(|_| true),
-        },
-        ended => ended.map(|()| false),
+
+    let awaited = format!("{container} to end by SIGTERM");
+    let poll = || poll_exit(target, container, &before);
+    match Until::within(grace).on(target.changes()).met(awaited, poll).await {
+        Ok(()) => return Ok(false),
+        // The grace period is over.
+        Err(FaultError::Unproved(_)) => {}
+        Err(error) => return Err(error),
+    }
+
+    match kill_container(target, container, Kill::Kill).await {
+        Ok(_) => Ok(true),
+        // The process had exited, but the pod's status did not show that yet.
+        Err(FaultError::Target(TargetError::Missing(_))) => Ok(false),
+        Err(error) => Err(error),
     }
 }
 
-/// Does what `kubectl rollout restart` does. Returns whether the strategy is `OnDelete`, so that
-/// the caller must delete the old pods.
+/// Returns `Ready` if the container no longer runs `process`.
+async fn poll_exit(
+    target: &dyn Target,
+    container: &ContainerRef,
+    process: &Process,
+) -> Result<Look<()>, FaultError> {
+    match target.process(container).await {
+        Ok(current) if current == *process => Ok(Look::NotYet("it runs".into())),
+        Ok(_) | Err(TargetError::Missing(_)) => Ok(Look::Ready(())),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Restarts the workload as `kubectl rollout restart` does. Returns whether its update strategy is
+/// `OnDelete`, in which case the caller must delete the old pods.
 pub(crate) async fn restart_workload(
     target: &dyn Target,
     workload: &ObjectKey,
 ) -> Result<bool, FaultError> {
-    let stamp = format!("{:?}", std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
-    let patch = json!({ "spec": { "template": { "metadata": { "annotations": { "redis-conformance/restarted": stamp } } } } });
-    Ok(target.patch(workload, &patch).await?["spec"]["updateStrategy"]["type"] == "OnDelete")
+    let timestamp = format!("{:?}", SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
+    let annotations = json!({ "redis-conformance/restarted": timestamp });
+    let patch = json!({ "spec": { "template": { "metadata": { "annotations": annotations } } } });
+
+    let patched = target.patch(workload, &patch).await?;
+    Ok(patched["spec"]["updateStrategy"]["type"] == "OnDelete")
 }
 
-/// Fails unless a node can be stopped and its pods have another one to go to.
+/// Fails unless the target can stop a node and has a second node for its pods.
 pub(crate) async fn can_break_nodes(target: &dyn Target) -> Result<(), TargetError> {
     target.capability(Capability::NodeFaults).await?;
     target.capability(Capability::Nodes(2)).await
 }
 
-/// How long a pod stays bound to an unreachable node.
+/// Returns how long the pod stays bound to an unreachable node.
 pub(crate) fn toleration(pod: &Value) -> Duration {
-    let mut unreachable = json::list(pod, "/spec/tolerations")
+    let seconds = json::list(pod, "/spec/tolerations")
         .iter()
-        .filter(|toleration| toleration["key"] == "node.kubernetes.io/unreachable");
-    Duration::from_secs(
-        unreachable.find_map(|toleration| toleration["tolerationSeconds"].as_u64()).unwrap_or(300),
-    )
+        .filter(|entry| entry["key"] == "node.kubernetes.io/unreachable")
+        .find_map(|entry| entry["tolerationSeconds"].as_u64());
+    seconds.map_or(DEFAULT_TOLERATION, Duration::from_secs)
 }
 
-/// Waits until the pods of a lost node are evicted, then deletes them by force, as an administrator
-/// does who knows that it is off.
+/// Waits until the pods of a lost node are evicted, then force-deletes them, as an administrator
+/// would who knows that the node is off. An eviction may take the pod's toleration plus `slack`.
 pub(crate) async fn remove_pods_of_lost_node(
     target: &dyn Target,
     node: &str,
@@ -194,147 +223,156 @@ pub(crate) async fn remove_pods_of_lost_node(
     slack: Duration,
 ) -> Result<(), FaultError> {
     let mut pods = target.list("Pod", Some(namespace)).await?;
-    pods.retain(|pod| {
-        pod["spec"]["nodeName"] == node
-            && json::controller(pod).is_none_or(|owner| owner["kind"] != "DaemonSet")
-    });
+    pods.retain(|pod| pod["spec"]["nodeName"] == node && controller_kind(pod) != Some("DaemonSet"));
+
     for pod in &pods {
-        let key = key_of(pod);
-        let evicted = Until::within(toleration(pod) + slack).on(target.changes()).met(
-            format!("{key} to be evicted from its lost node"),
-            || async {
-                Ok(
-                    match target
-                        .get(&key)
-                        .await?
-                        .filter(|now| now["metadata"]["uid"] == pod["metadata"]["uid"])
-                    {
-                        Some(now) if now["metadata"]["deletionTimestamp"].is_null() => {
-                            Look::NotYet("it is bound to the node".into())
-                        }
-                        now => Look::Ready(now.is_some()),
-                    },
-                )
-            },
-        );
-        match evicted.await {
-            // A pod may tolerate the loss of its node for ever.
-            Ok(true) | Err(FaultError::Unproved(_)) => {
+        let timeout = toleration(pod) + slack;
+        let awaited = format!("{} to be evicted from its lost node", key_of(pod));
+        let poll = || poll_eviction(target, pod);
+        match Until::within(timeout).on(target.changes()).met(awaited, poll).await {
+            Ok(EvictedPod::Gone) => {}
+            // The wait times out if the pod tolerates the loss of its node forever.
+            Ok(EvictedPod::Terminating) | Err(FaultError::Unproved(_)) => {
                 delete_pod(target, pod, Deletion::ByForce).await?;
             }
-            Ok(false) => {}
             Err(error) => return Err(error),
         }
     }
     Ok(())
 }
 
-/// Freezes the container; proof is that its process is there and stands still.
-///
-/// # Errors
-/// [`FaultError`] when it still runs.
-pub async fn freeze(target: &dyn Target, container: &ContainerRef) -> Result<Process, FaultError> {
-    let before = target.process(container).await?;
-    target.freeze(container).await?;
-    Until::within(PROOF)
-        .met(format!("every process of {container} to be stopped"), || async {
-            Ok(if target.is_frozen(container).await? {
-                Look::Ready(())
-            } else {
-                Look::NotYet("it runs".into())
-            })
-        })
-        .await
-        .map(|()| before)
+/// The state of a pod that was evicted from a lost node.
+enum EvictedPod {
+    Terminating,
+    Gone,
 }
 
-/// Takes the node's power; proof is that the cluster sees it NotReady.
+async fn poll_eviction(target: &dyn Target, pod: &Value) -> Result<Look<EvictedPod>, FaultError> {
+    let Some(current) = get_same_pod(target, pod).await? else {
+        return Ok(Look::Ready(EvictedPod::Gone));
+    };
+    if current["metadata"]["deletionTimestamp"].is_null() {
+        return Ok(Look::NotYet("it is bound to the node".into()));
+    }
+    Ok(Look::Ready(EvictedPod::Terminating))
+}
+
+fn controller_kind(pod: &Value) -> Option<&str> {
+    json::controller(pod)?["kind"].as_str()
+}
+
+/// Freezes the container and waits until all its processes are stopped. Returns its main process.
 ///
 /// # Errors
-/// [`FaultError`] when it stays Ready for `limit`.
+/// [`FaultError`] if the container keeps running.
+pub async fn freeze(target: &dyn Target, container: &ContainerRef) -> Result<Process, FaultError> {
+    let process = target.process(container).await?;
+    target.freeze(container).await?;
+
+    let awaited = format!("every process of {container} to be stopped");
+    Until::within(PROOF).met(awaited, || poll_frozen(target, container)).await?;
+    Ok(process)
+}
+
+async fn poll_frozen(
+    target: &dyn Target,
+    container: &ContainerRef,
+) -> Result<Look<()>, FaultError> {
+    if target.is_frozen(container).await? {
+        return Ok(Look::Ready(()));
+    }
+    Ok(Look::NotYet("it runs".into()))
+}
+
+/// Powers the node off and waits until it is NotReady.
+///
+/// # Errors
+/// [`FaultError`] if the node stays Ready for `limit`.
 pub async fn lose_node(target: &dyn Target, node: &str, limit: Duration) -> Result<(), FaultError> {
     target.stop_node(node).await?;
-    node_is(target, node, "NotReady", limit, |node| !is_ready(node)).await
+    await_node(target, node, "NotReady", limit, |node| !is_ready(node)).await
 }
 
-/// Gives the node back; proof is that the cluster sees it Ready.
+/// Powers the node on and waits until it is Ready.
 ///
 /// # Errors
-/// [`FaultError`] when it stays NotReady for `limit`.
+/// [`FaultError`] if the node stays NotReady for `limit`.
 pub async fn return_node(
     target: &dyn Target,
     node: &str,
     limit: Duration,
 ) -> Result<(), FaultError> {
     target.start_node(node).await?;
-    node_is(target, node, "Ready", limit, is_ready).await
+    await_node(target, node, "Ready", limit, is_ready).await
 }
 
-/// Drains the node as `kubectl drain --ignore-daemonsets` does: it takes no more pods, and what
-/// controllers would recreate is evicted; while a budget keeps a pod, it asks again, for `limit` at
-/// most. Proof is that the node is unschedulable and that the pods are gone.
+/// Drains the node as `kubectl drain --ignore-daemonsets` does. Cordons the node, evicts each pod
+/// that a controller would recreate, and waits until that pod is gone. An eviction that a
+/// disruption budget blocks is retried for at most `limit`.
 ///
 /// # Errors
-/// [`FaultError`] when a budget keeps a pod for good, a pod has no controller, or one is still
-/// there after its grace period and the time for a proof.
+/// [`FaultError`] if a budget keeps blocking an eviction, if a pod has no controller, or if a pod
+/// still exists some time after its grace period.
 pub async fn drain_node(
     target: &dyn Target,
     node: &str,
     limit: Duration,
 ) -> Result<(), FaultError> {
     cordon_node(target, node).await?;
+
     let pods = target.list("Pod", None).await?;
     for pod in pods.iter().filter(|pod| pod["spec"]["nodeName"] == node) {
-        match json::controller(pod).and_then(|owner| owner["kind"].as_str()) {
+        match controller_kind(pod) {
             Some("DaemonSet" | "Node") => {}
             Some(_) => {
                 evict(target, &key_of(pod), limit).await?;
                 is_gone(target, pod).await?;
             }
             None => {
-                return Err(FaultError::Kept(format!(
-                    "{} has no controller to recreate it",
-                    key_of(pod)
-                )));
+                let reason = format!("{} has no controller to recreate it", key_of(pod));
+                return Err(FaultError::Kept(reason));
             }
         }
     }
     Ok(())
 }
 
-/// Lets the node take no more pods; proof is that it is unschedulable.
-///
-/// # Errors
-/// [`FaultError`] when it stays as it was.
-pub async fn cordon_node(target: &dyn Target, node: &str) -> Result<(), FaultError> {
-    target.patch(&node_key(node), &json!({ "spec": { "unschedulable": true } })).await?;
-    node_is(target, node, "unschedulable", PROOF, |node| node["spec"]["unschedulable"] == true)
-        .await
-}
-
-async fn evict(target: &dyn Target, pod: &ObjectKey, limit: Duration) -> Result<(), FaultError> {
-    let asked = Until::within(limit).every(AGAIN).met(format!("{pod} to be evicted"), || async {
-        match target.evict(pod).await {
-            Ok(()) | Err(TargetError::Missing(_)) => Ok(Look::Ready(())),
-            Err(TargetError::Kept { reason, .. }) => Ok(Look::NotYet(reason)),
-            Err(error) => Err(FaultError::from(error)),
-        }
-    });
-    match asked.await {
+/// Evicts the pod, and retries until `timeout` while the eviction is blocked.
+async fn evict(target: &dyn Target, pod: &ObjectKey, timeout: Duration) -> Result<(), FaultError> {
+    let retries = Until::within(timeout).every(EVICTION_RETRY_INTERVAL);
+    match retries.met(format!("{pod} to be evicted"), || try_evict(target, pod)).await {
+        // If no request got an answer, nothing shows that the eviction is blocked.
         Err(FaultError::Unproved(timed_out)) if !timed_out.blind => {
             Err(FaultError::Kept(timed_out.to_string()))
         }
-        asked => asked,
+        result => result,
     }
 }
 
-/// Lets the node take pods again; proof is that it is schedulable.
+async fn try_evict(target: &dyn Target, pod: &ObjectKey) -> Result<Look<()>, FaultError> {
+    match target.evict(pod).await {
+        Ok(()) | Err(TargetError::Missing(_)) => Ok(Look::Ready(())),
+        Err(TargetError::Kept { reason, .. }) => Ok(Look::NotYet(reason)),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Cordons the node and waits until it is unschedulable.
 ///
 /// # Errors
-/// [`FaultError`] when it stays as it was.
+/// [`FaultError`] if the node stays schedulable.
+pub async fn cordon_node(target: &dyn Target, node: &str) -> Result<(), FaultError> {
+    target.patch(&node_key(node), &json!({ "spec": { "unschedulable": true } })).await?;
+    await_node(target, node, "unschedulable", PROOF, is_cordoned).await
+}
+
+/// Uncordons the node and waits until it is schedulable.
+///
+/// # Errors
+/// [`FaultError`] if the node stays unschedulable.
 pub async fn uncordon_node(target: &dyn Target, node: &str) -> Result<(), FaultError> {
     target.patch(&node_key(node), &json!({ "spec": { "unschedulable": null } })).await?;
-    node_is(target, node, "schedulable", PROOF, |node| node["spec"]["unschedulable"] != true).await
+    await_node(target, node, "schedulable", PROOF, |node| !is_cordoned(node)).await
 }
 
 fn node_key(node: &str) -> ObjectKey {
@@ -345,35 +383,51 @@ fn is_ready(node: &Value) -> bool {
     json::holds(node, "Ready")
 }
 
-async fn node_is(
+fn is_cordoned(node: &Value) -> bool {
+    node["spec"]["unschedulable"] == true
+}
+
+/// Waits until `is_in_state` accepts the Node object. `state` is for the timeout message.
+async fn await_node(
     target: &dyn Target,
     node: &str,
     state: &str,
-    limit: Duration,
-    is: impl Fn(&Value) -> bool,
+    timeout: Duration,
+    is_in_state: fn(&Value) -> bool,
 ) -> Result<(), FaultError> {
-    let key = node_key(node);
-    Until::within(limit)
-        .on(target.changes())
-        .met(format!("node {node} to be {state}"), || async {
-            let Some(node) = target.get(&key).await? else {
-                return Ok(Look::NotYet("there is no such node".into()));
-            };
-            let ready = json::condition(&node, "Ready")
-                .map_or("unknown", |ready| json::text(ready, "/status"));
-            Ok(if is(&node) { Look::Ready(()) } else { Look::NotYet(format!("Ready is {ready}")) })
-        })
-        .await
+    let awaited = format!("node {node} to be {state}");
+    let poll = || poll_node(target, node, is_in_state);
+    Until::within(timeout).on(target.changes()).met(awaited, poll).await
 }
 
-/// The key of a live object; one without a kind, as the items of a list may, is a pod.
+async fn poll_node(
+    target: &dyn Target,
+    name: &str,
+    is_in_state: fn(&Value) -> bool,
+) -> Result<Look<()>, FaultError> {
+    let Some(node) = target.get(&node_key(name)).await? else {
+        return Ok(Look::NotYet("there is no such node".into()));
+    };
+    if is_in_state(&node) {
+        return Ok(Look::Ready(()));
+    }
+
+    let condition = json::condition(&node, "Ready");
+    let status = condition.map_or("unknown", |condition| json::text(condition, "/status"));
+    Ok(Look::NotYet(format!("Ready is {status}")))
+}
+
+/// Returns the key of a live object. The items of a list may have no kind; such an object is taken
+/// to be a pod.
 #[must_use]
 pub fn key_of(object: &Value) -> ObjectKey {
     let kind = match json::text(object, "/kind") {
         "" => "Pod",
         kind => kind,
     };
-    let (namespace, name) =
-        (json::text(object, "/metadata/namespace"), json::text(object, "/metadata/name"));
-    ObjectKey { kind: kind.into(), namespace: namespace.into(), name: name.into() }
+    ObjectKey {
+        kind: kind.into(),
+        namespace: json::text(object, "/metadata/namespace").into(),
+        name: json::text(object, "/metadata/name").into(),
+    }
 }

@@ -1,5 +1,7 @@
-//! Keeps a workload from replacing its pods, by a scheduler that does not exist. It changes no
-//! node, so other scenarios run beside it.
+//! Keeps a workload from replacing its pods.
+//!
+//! The pod template is given the name of a scheduler that does not exist, so every new pod stays
+//! pending as a placeholder. No node is changed, so other scenarios can run at the same time.
 
 use super::{Deletion, FaultError, PROOF, delete_pod, key_of};
 use crate::{
@@ -11,17 +13,18 @@ use serde_json::{Value, json};
 
 const NO_SCHEDULER: &str = "redis-conformance-stopped";
 
-/// A workload whose new pods get no node, and what it had before.
+/// A workload whose new pods are not scheduled, with the settings that undo this.
 pub(crate) struct Suspension {
     workload: ObjectKey,
-    /// The patch that lets the workload roll out again.
-    resume: Value,
+    /// The patch of the workload's `spec` that allows rollouts again.
+    resume_patch: Value,
     /// The StatefulSet or ReplicaSet that creates the pods.
     controller: ObjectKey,
-    scheduler: Value,
+    /// The `schedulerName` that the controller's template had before.
+    original_scheduler: Value,
 }
 
-/// Whether the pod only takes the place of a stopped one. It never runs.
+/// Whether the pod only takes the place of a stopped one. Such a pod never runs.
 pub(crate) fn is_placeholder(pod: &Value) -> bool {
     pod["spec"]["schedulerName"] == NO_SCHEDULER
 }
@@ -31,8 +34,8 @@ pub(crate) fn can_suspend(workload: &ObjectKey) -> bool {
     matches!(workload.kind.as_str(), "StatefulSet" | "Deployment")
 }
 
-/// From now on, new pods of this pod's workload stay pending. Running pods are left alone. `None`
-/// if that is so already.
+/// Makes new pods of this pod's workload stay pending. Running pods are left alone. Returns `None`
+/// if replacement is already suspended.
 pub(crate) async fn suspend_replacement(
     target: &dyn Target,
     workload: &ObjectKey,
@@ -45,77 +48,95 @@ pub(crate) async fn suspend_replacement(
         name: json::text(owner, "/name").into(),
         ..workload.clone()
     };
-    let template = live(target, &controller).await?["spec"]["template"].take();
+    let template = get_existing(target, &controller).await?["spec"]["template"].take();
     if is_placeholder(&template) {
         return Ok(None);
     }
+
     // The changed template must not start a rollout.
-    let spec = live(target, workload).await?["spec"].take();
-    let (pause, resume) = if workload.kind == "Deployment" {
-        (json!({ "paused": true }), json!({ "paused": spec["paused"] }))
-    } else {
-        (
-            json!({ "updateStrategy": { "type": "OnDelete", "rollingUpdate": null } }),
-            json!({ "updateStrategy": spec["updateStrategy"] }),
-        )
-    };
-    change_spec(target, workload, &pause).await?;
-    change_spec(target, &controller, &with_scheduler(&NO_SCHEDULER.into())).await?;
+    let resume_patch = pause_rollouts(target, workload).await?;
+    patch_spec(target, &controller, &scheduler_patch(&NO_SCHEDULER.into())).await?;
+
     Ok(Some(Suspension {
         workload: workload.clone(),
-        resume,
+        resume_patch,
         controller,
-        scheduler: template["spec"]["schedulerName"].clone(),
+        original_scheduler: template["spec"]["schedulerName"].clone(),
     }))
 }
 
-/// Gives the workload its template back. The proof is that no placeholder is left.
+/// Keeps the workload from rolling out a changed template. Returns the patch that undoes this.
+async fn pause_rollouts(target: &dyn Target, workload: &ObjectKey) -> Result<Value, FaultError> {
+    let spec = get_existing(target, workload).await?["spec"].take();
+
+    if workload.kind == "Deployment" {
+        patch_spec(target, workload, &json!({ "paused": true })).await?;
+        Ok(json!({ "paused": spec["paused"] }))
+    } else {
+        let on_delete = json!({ "updateStrategy": { "type": "OnDelete", "rollingUpdate": null } });
+        patch_spec(target, workload, &on_delete).await?;
+        Ok(json!({ "updateStrategy": spec["updateStrategy"] }))
+    }
+}
+
+/// Restores the workload's template, and deletes its placeholders until none is left.
 pub(crate) async fn resume_replacement(
     target: &dyn Target,
     suspension: &Suspension,
 ) -> Result<(), FaultError> {
-    let Suspension { workload, resume, controller, scheduler } = suspension;
-    change_spec(target, controller, &with_scheduler(scheduler)).await?;
-    let poll = || async {
-        let pods = target.list("Pod", Some(&workload.namespace)).await?;
-        let Some(pod) = pods.iter().find(|pod| is_of(pod, workload) && is_placeholder(pod)) else {
-            return Ok(Look::Ready(()));
-        };
-        delete_pod(target, pod, Deletion::ByForce).await?;
-        Ok(Look::NotYet(format!("{} was pending", key_of(pod))))
-    };
-    Until::within(PROOF)
-        .on(target.changes())
-        .met::<_, FaultError, _>(format!("{workload} to replace its stopped pods"), poll)
-        .await?;
-    // Not earlier: a rollout would delete the placeholders too, and we might then delete their
-    // successors.
-    change_spec(target, workload, resume).await
+    let Suspension { workload, resume_patch, controller, original_scheduler } = suspension;
+    patch_spec(target, controller, &scheduler_patch(original_scheduler)).await?;
+
+    let awaited = format!("{workload} to replace its stopped pods");
+    let poll = || delete_next_placeholder(target, workload);
+    Until::within(PROOF).on(target.changes()).met(awaited, poll).await?;
+
+    // Rollouts resume last. A rollout would delete the placeholders too, and we might then delete
+    // their successors.
+    patch_spec(target, workload, resume_patch).await
 }
 
-fn with_scheduler(name: &Value) -> Value {
+/// Deletes one placeholder of the workload. Returns `Ready` if there was none.
+async fn delete_next_placeholder(
+    target: &dyn Target,
+    workload: &ObjectKey,
+) -> Result<Look<()>, FaultError> {
+    let pods = target.list("Pod", Some(&workload.namespace)).await?;
+    let Some(pod) = pods.iter().find(|pod| is_of(pod, workload) && is_placeholder(pod)) else {
+        return Ok(Look::Ready(()));
+    };
+
+    delete_pod(target, pod, Deletion::ByForce).await?;
+    Ok(Look::NotYet(format!("{} was pending", key_of(pod))))
+}
+
+fn scheduler_patch(name: &Value) -> Value {
     json!({ "template": { "spec": { "schedulerName": name } } })
 }
 
-async fn live(target: &dyn Target, key: &ObjectKey) -> Result<Value, TargetError> {
+async fn get_existing(target: &dyn Target, key: &ObjectKey) -> Result<Value, TargetError> {
     target.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()))
 }
 
-/// Patches the `spec` and waits until the object's controller has seen it. Until then it creates
-/// pods from the old one.
-async fn change_spec(target: &dyn Target, key: &ObjectKey, spec: &Value) -> Result<(), FaultError> {
-    let generation =
-        target.patch(key, &json!({ "spec": spec })).await?["metadata"]["generation"].as_u64();
-    let poll = || async {
-        let observed = live(target, key).await?["status"]["observedGeneration"].as_u64();
-        Ok(if observed >= generation {
-            Look::Ready(())
-        } else {
-            Look::NotYet(format!("it is at generation {}", observed.unwrap_or(0)))
-        })
-    };
-    Until::within(PROOF)
-        .on(target.changes())
-        .met(format!("the controller of {key} to see its change"), poll)
-        .await
+/// Patches the object's `spec` and waits until its controller has seen the change. Until then the
+/// controller creates pods from the old `spec`.
+async fn patch_spec(target: &dyn Target, key: &ObjectKey, spec: &Value) -> Result<(), FaultError> {
+    let patched = target.patch(key, &json!({ "spec": spec })).await?;
+    let generation = patched["metadata"]["generation"].as_u64();
+
+    let awaited = format!("the controller of {key} to see its change");
+    let poll = || poll_observed_generation(target, key, generation);
+    Until::within(PROOF).on(target.changes()).met(awaited, poll).await
+}
+
+async fn poll_observed_generation(
+    target: &dyn Target,
+    key: &ObjectKey,
+    generation: Option<u64>,
+) -> Result<Look<()>, FaultError> {
+    let observed = get_existing(target, key).await?["status"]["observedGeneration"].as_u64();
+    if observed >= generation {
+        return Ok(Look::Ready(()));
+    }
+    Ok(Look::NotYet(format!("it is at generation {}", observed.unwrap_or(0))))
 }

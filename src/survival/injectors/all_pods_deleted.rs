@@ -1,4 +1,4 @@
-//! Injects the event `all-pods-deleted`.
+//! Injects the event `all-pods-deleted`: all Redis and Sentinel pods are deleted at once.
 
 use crate::survival::{
     Result,

@@ -1,4 +1,4 @@
-//! Injects the event `container-terminated`.
+//! Injects the event `container-terminated`: the Redis container gets SIGTERM and restarts.
 
 use crate::{
     manifest::Object,
@@ -9,16 +9,13 @@ use crate::{
 };
 
 pub(super) async fn inject(run: &Run) -> Result {
-    // Of Compose's two commands for this event, the one that creates the container again loses
-    // more.
-    if run
-        .plan
-        .set
-        .get(&run.plan.redis.server.id.workload)
-        .is_some_and(Object::has_data_in_container)
-    {
+    // Compose has two commands for this event, `restart` and `up --force-recreate`. If the data is
+    // in the container itself, the second one loses more, so that one is tested.
+    let workload = run.plan.set.get(&run.plan.redis.server.id.workload);
+    if workload.is_some_and(Object::has_data_in_container) {
         run.begin_fault(&run.victims(), "is terminated");
         return run.delete(&run.victims(), fault::Deletion::InOrder).await;
     }
+
     run.inject_fault(FaultKind::Terminate, &run.victims()).await
 }

@@ -1,4 +1,7 @@
 //! Injects the event `disk-full`.
+//!
+//! The event first measures whether a full data set and its rewrite fit into the claim. It then
+//! takes all free space away, records how Redis and its probes react, and gives the space back.
 
 use crate::{
     base::{wait, wait::Poll},
@@ -13,113 +16,167 @@ use crate::{
 };
 use std::{cell::Cell, time::Duration};
 
-/// The size of the volume when space has returned.
-const AMPLE: u64 = 1 << 40;
+/// The size of the volume after the space is given back.
+const AMPLE_BYTES: u64 = 1 << 40;
+/// The data budget that one byte of data costs. The files count too, because this volume is in
+/// memory.
+const COST_PER_BYTE: u64 = 5;
+/// How often the used space is read while Redis writes.
+const SAMPLING_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(super) async fn inject(run: &Run) -> Result {
-    let (master, persistence) =
-        (run.master(), run.observation.borrow().shards[0].persistence.clone());
-    if persistence.volume.is_none() || !persistence.append_only && !persistence.snapshots {
+    let master = run.master();
+    let persistence = run.observation.borrow().shards[0].persistence.clone();
+    let writes_files = persistence.append_only || persistence.snapshots;
+    if persistence.volume.is_none() || !writes_files {
         run.skip("Redis writes nothing to a volume".into());
         return Ok(());
     }
-    let volume =
-        run.target().volume(&run.deployment.container(&master), &persistence.directory).await?;
+
+    let container = run.deployment.container(&master);
+    let volume = run.target().volume(&container, &persistence.directory).await?;
     let limits = run.read_limits().await?;
     run.begin_fault(std::slice::from_ref(&master), "has a full volume");
-    if let Some((data, claim)) = run.data_size(&limits).zip(run.claim_size(&master)) {
-        // The files are in memory here.
-        let bytes = run.reserve(data, 5).await?;
-        volume.resize(scale(claim, bytes, data))?;
+
+    let disk = MasterDisk { run, master, persistence, volume };
+    if let Some(data_bytes) = run.data_size(&limits)
+        && let Some(claim_bytes) = run.claim_size(&disk.master)
+    {
+        disk.measure_peak_usage(data_bytes, claim_bytes).await?;
+    }
+
+    let when_full = disk.keep_full().await?;
+    run.measure(|capacity| capacity.when_full = Some(when_full));
+
+    disk.give_space_back().await
+}
+
+/// The volume on which the master keeps its data.
+struct MasterDisk<'r> {
+    run: &'r Run,
+    master: Member,
+    persistence: Persistence,
+    volume: Box<dyn Volume>,
+}
+
+/// How a running Redis answers writes once its volume is full.
+enum FullDiskReaction {
+    /// It refuses writes with this `MISCONF` error.
+    Refuses(String),
+    Continues,
+}
+
+impl MasterDisk<'_> {
+    /// Writes and saves a data set, and records the most space that its files took. If the data
+    /// budget allows only a sample, the volume shrinks by the same factor.
+    async fn measure_peak_usage(&self, data_bytes: u64, claim_bytes: u64) -> Result {
+        let sample_bytes = self.run.reserve(data_bytes, COST_PER_BYTE).await?;
+        self.volume.resize(scale(claim_bytes, sample_bytes, data_bytes))?;
+
+        // The sampling ends only if it fails.
         let peak = Cell::new(0);
-        let sampling = wait::poll(Duration::from_millis(10), async || {
-            peak.set(peak.get().max(volume.used()?));
+        let sampling = wait::poll(SAMPLING_INTERVAL, async || {
+            peak.set(peak.get().max(self.volume.used()?));
             Ok(Poll::Pending(peak.get().to_string(), Duration::ZERO))
         });
         let fits = tokio::select! {
-            fits = holds_data_set(run, &master, &persistence, bytes) => fits?,
-            failed = wait::watched(drop, sampling) => return failed,
+            fits = self.holds_data_set(sample_bytes) => fits?,
+            failure = wait::watched(drop, sampling) => return failure,
         };
-        run.measure(|capacity| {
-            (capacity.claim_bytes, capacity.peak_disk_bytes) =
-                (Some(claim), fits.then(|| capacity.at_full_size(peak.get())));
-        });
-    }
-    let when_full = keep_full(run, &master, volume.as_ref(), &persistence).await?;
-    run.measure(|capacity| capacity.when_full = Some(when_full));
-    volume.resize(AMPLE)?;
-    if persistence.snapshots {
-        // Only a snapshot that succeeds ends `MISCONF`, and the next save point may be an hour
-        // away.
-        run.save(&master, Save::Snapshot, false).await?;
-    }
-    Ok(())
-}
 
-/// Whether the volume takes the data, and each file that replaces an older one.
-async fn holds_data_set(
-    run: &Run,
-    master: &Member,
-    persistence: &Persistence,
-    bytes: u64,
-) -> Result<bool> {
-    match run.fill(master, bytes).await? {
-        Filled::Done | Filled::Evicting => {}
-        Filled::Refused(reply) if !reply.starts_with("MISCONF") => {
-            return Err(Error::Undecided(format!("Redis refused data: {reply}")));
+        self.run.measure(|capacity| {
+            capacity.claim_bytes = Some(claim_bytes);
+            capacity.peak_disk_bytes = fits.then(|| capacity.at_full_size(peak.get()));
+        });
+        Ok(())
+    }
+
+    /// Fills Redis with `bytes` of data and makes it save. Returns whether the volume has room for
+    /// the data, and for each file that replaces an older one.
+    async fn holds_data_set(&self, bytes: u64) -> Result<bool> {
+        match self.run.fill(&self.master, bytes).await? {
+            Filled::Done | Filled::Evicting => {}
+            Filled::Refused(reply) if !reply.starts_with("MISCONF") => {
+                return Err(Error::Undecided(format!("Redis refused data: {reply}")));
+            }
+            filled => {
+                self.run.measure(|capacity| capacity.reply = filled.reply());
+                return Ok(false);
+            }
         }
-        filled => {
-            run.measure(|capacity| capacity.reply = filled.reply());
+
+        if self.persistence.snapshots && !self.try_save(Save::Snapshot).await? {
             return Ok(false);
         }
+
+        // This save replaces an older file, so the volume must hold both for a while.
+        let replacing_save =
+            if self.persistence.append_only { Save::Rewrite } else { Save::Snapshot };
+        self.try_save(replacing_save).await
     }
-    let (snapshot, rewrite) = (
-        persistence.snapshots.then_some(Save::Snapshot),
-        persistence.append_only.then_some(Save::Rewrite),
-    );
-    for save in [snapshot, rewrite.or(snapshot)].into_iter().flatten() {
-        if !run.save(master, save, false).await?.is_some_and(|saved| saved.succeeded) {
-            return Ok(false);
+
+    /// Makes Redis save, and returns whether that succeeded.
+    async fn try_save(&self, save: Save) -> Result<bool> {
+        let saved = self.run.save(&self.master, save, false).await?;
+        Ok(saved.is_some_and(|saved| saved.succeeded))
+    }
+
+    /// Takes all free space until Redis has noticed. If the liveness probe then fails, the volume
+    /// stays full until the kubelet restarts Redis.
+    async fn keep_full(&self) -> Result<WhenFull> {
+        let run = self.run;
+        self.volume.resize(0)?;
+        if !self.persistence.append_only && self.try_save(Save::Snapshot).await? {
+            return Err(Error::Undecided("Redis saved a snapshot on a full volume".into()));
+        }
+
+        let awaited = "Redis to notice that its volume is full";
+        let reaction = run
+            .while_it_runs(&self.master, awaited, async |current, _| self.poll_reaction(current))
+            .await?;
+        let (when_full, reply) = match reaction {
+            Some(FullDiskReaction::Refuses(reply)) => (WhenFull::Refuses, Some(reply)),
+            Some(FullDiskReaction::Continues) => (WhenFull::Continues, None),
+            None => return Ok(WhenFull::Ends),
+        };
+
+        let probes = run.try_probes(&self.master, async || Ok(true)).await?;
+        let fails_liveness = run.measure(|capacity| {
+            capacity.reply = reply;
+            capacity.probes = probes;
+            capacity.probe("liveness").is_some_and(|probe| probe.passes == Some(false))
+        });
+        if fails_liveness {
+            // The poll never has a result, so this returns when the process ends.
+            let awaited = "the liveness probe to restart Redis";
+            run.while_it_runs(&self.master, awaited, async |_, _| Ok(None::<()>)).await?;
+        }
+        Ok(when_full)
+    }
+
+    /// Returns how the master reacts to the full volume, or `None` if that is not known yet.
+    fn poll_reaction(&self, master: &Member) -> Result<Option<FullDiskReaction>> {
+        // Redis deletes replaced files in the background, which frees space again.
+        self.volume.resize(0)?;
+
+        let Some(redis) = master.redis() else { return Ok(None) };
+        match &redis.refuses {
+            Some(reply) if reply.starts_with("MISCONF") => {
+                Ok(Some(FullDiskReaction::Refuses(reply.clone())))
+            }
+            // Keep waiting until a write to the append-only file fails.
+            _ if self.persistence.append_only => Ok(None),
+            _ => Ok(Some(FullDiskReaction::Continues)),
         }
     }
-    Ok(true)
-}
 
-/// Takes all free space until Redis has noticed. If the liveness probe then fails, the volume stays
-/// full until the kubelet acts.
-async fn keep_full(
-    run: &Run,
-    master: &Member,
-    volume: &dyn Volume,
-    persistence: &Persistence,
-) -> Result<WhenFull> {
-    volume.resize(0)?;
-    if !persistence.append_only
-        && run.save(master, Save::Snapshot, false).await?.is_some_and(|saved| saved.succeeded)
-    {
-        return Err(Error::Undecided("Redis saved a snapshot on a full volume".into()));
+    async fn give_space_back(&self) -> Result {
+        self.volume.resize(AMPLE_BYTES)?;
+        if self.persistence.snapshots {
+            // Only a snapshot that succeeds ends `MISCONF`, and the next save point may be an hour
+            // away.
+            self.try_save(Save::Snapshot).await?;
+        }
+        Ok(())
     }
-    let refusal =
-        run.while_it_runs(master, "Redis to notice that its volume is full", async |now, _| {
-            // Redis deletes replaced files in the background.
-            volume.resize(0)?;
-            let refusal = now
-                .redis()
-                .map(|redis| redis.refuses.clone().filter(|reply| reply.starts_with("MISCONF")));
-            Ok(refusal.filter(|refusal| refusal.is_some() || !persistence.append_only))
-        });
-    let Some(refusal) = refusal.await? else { return Ok(WhenFull::Ends) };
-    let probes = run.try_probes(master, async || Ok(true)).await?;
-    let when_full = if refusal.is_some() { WhenFull::Refuses } else { WhenFull::Continues };
-    let is_doomed = run.measure(|capacity| {
-        (capacity.reply, capacity.probes) = (refusal, probes);
-        capacity.probe("liveness").is_some_and(|probe| probe.passes == Some(false))
-    });
-    if is_doomed {
-        run.while_it_runs(master, "the liveness probe to restart Redis", async |_, _| {
-            Ok(None::<()>)
-        })
-        .await?;
-    }
-    Ok(when_full)
 }

@@ -1,4 +1,5 @@
-//! Injects the event `failover`.
+//! Injects the event `failover`: the master crashes twice, and then a master freezes. A replica
+//! should take over each time.
 
 use crate::survival::{
     Result,
@@ -7,19 +8,25 @@ use crate::survival::{
 };
 
 pub(super) async fn inject(run: &Run) -> Result {
-    if crash_twice(run).await? && run.recover(0).await? { freeze_master(run).await } else { Ok(()) }
-}
-
-/// The second crash shows what the first one left behind, such as dead Sentinels that still count.
-/// Returns whether both had a failover.
-pub(super) async fn crash_twice(run: &Run) -> Result<bool> {
-    if !crash_master(run).await? || !run.recover(0).await? || !replace_replica(run).await? {
-        run.observation.borrow_mut().faults_left_out = Some("the second crash".into());
-        return Ok(false);
+    if crash_twice(run).await? && run.recover(0).await? {
+        freeze_master(run).await?;
     }
-    crash_master(run).await
+    Ok(())
 }
 
+/// Crashes the master, and then its successor. The second crash reveals damage from the first one,
+/// such as dead Sentinels that still count. Returns whether both crashes led to a failover.
+pub(super) async fn crash_twice(run: &Run) -> Result<bool> {
+    let has_recovered = crash_master(run).await? && run.recover(0).await?;
+    if has_recovered && replace_replica(run).await? {
+        return crash_master(run).await;
+    }
+
+    run.observation.borrow_mut().faults_left_out = Some("the second crash".into());
+    Ok(false)
+}
+
+/// Freezes the master, and lets it resume after the election.
 pub(super) async fn freeze_master(run: &Run) -> Result {
     let master = run.master();
     run.inject_fault(FaultKind::Freeze, std::slice::from_ref(&master)).await?;
@@ -34,8 +41,9 @@ pub(super) async fn freeze_master(run: &Run) -> Result {
 async fn crash_master(run: &Run) -> Result<bool> {
     let master = run.master();
     run.crash(&master).await?;
-    let promoted = run.await_election(&master).await?;
-    if promoted {
+
+    let is_promoted = run.await_election(&master).await?;
+    if is_promoted {
         run.await_clients().await?;
     } else if run.observation.borrow().faults.iter().all(|fault| fault.election.is_none()) {
         run.skip(format!(
@@ -43,32 +51,45 @@ async fn crash_master(run: &Run) -> Result<bool> {
             master.pod
         ));
     }
+
     run.heal().await?;
-    Ok(promoted)
+    Ok(is_promoted)
 }
 
-/// If the first master came back as master, deletes a replica: it may follow that pod again,
-/// although another one is master. The second crash shows this only if the Sentinels happen not to
-/// promote the first master. Returns whether the deployment is healthy.
+/// Deletes a replica if the crashed master came back as a master. Returns whether the deployment is
+/// healthy afterwards.
+///
+/// The new replica may follow the pod of the crashed master, although another pod is the master
+/// now. The second crash alone would reveal this only if the Sentinels happened not to promote the
+/// first master again.
 async fn replace_replica(run: &Run) -> Result<bool> {
-    let (before, view) = (run.observation.borrow().before.view.clone(), run.view());
-    let is_old = |member: &Member| before.members.iter().any(|old| old.run_id == member.run_id);
-    let was_master_again = run
-        .observation
-        .borrow()
-        .views
-        .iter()
-        .flat_map(View::masters)
-        .any(|(member, _)| !is_old(member));
-    let Some((replica, _)) = view.replicas().find(|(member, _)| is_old(member)) else {
+    let before = run.observation.borrow().before.view.clone();
+    let view = run.view();
+    let Some((replica, _)) = view.replicas().find(|(member, _)| has_process(&before, member))
+    else {
         return Ok(true);
     };
-    if !was_master_again
-        || view.topology() != Topology::Sentinel
-        || run.restarts_in_place(replica)?
-    {
+
+    let applies = has_new_process_been_master(run, &before)
+        && view.topology() == Topology::Sentinel
+        && !run.restarts_in_place(replica)?;
+    if !applies {
         return Ok(true);
     }
-    run.inject_fault(FaultKind::Delete, &run.in_pods_of(std::slice::from_ref(replica))).await?;
+
+    let victims = run.in_pods_of(std::slice::from_ref(replica));
+    run.inject_fault(FaultKind::Delete, &victims).await?;
     run.recover(0).await
+}
+
+/// Whether a process that started after `before` was a master in any recorded view.
+fn has_new_process_been_master(run: &Run, before: &View) -> bool {
+    let observation = run.observation.borrow();
+    let mut masters = observation.views.iter().flat_map(View::masters);
+    masters.any(|(master, _)| !has_process(before, master))
+}
+
+/// Whether the member's current process already ran in this view.
+fn has_process(view: &View, member: &Member) -> bool {
+    view.members.iter().any(|other| other.run_id == member.run_id)
 }

@@ -1,15 +1,26 @@
 //! Injects the event `memory-full`.
+//!
+//! The event fills the master to `maxmemory` or to its container's memory limit, and records how
+//! Redis reacts. If Redis survives, it then has to save while keys are overwritten.
 
 use crate::survival::{
     Error, Result, WhenFull,
     capacity::size,
     run::{Filled, Run, Save},
+    view::Member,
 };
 
+/// The data budget that one byte of data costs.
+const COST_PER_BYTE: u64 = 3;
+/// Filling gives up when the data exceeds the limit by a quarter, plus this margin.
+const OVERFILL_MARGIN_BYTES: u64 = 16 << 20;
+
 pub(super) async fn inject(run: &Run) -> Result {
-    let (master, limits) = (run.master(), run.read_limits().await?);
-    let Some(full) = limits.maxmemory_bytes.into_iter().chain(limits.memory_limit_bytes).min()
-    else {
+    let master = run.master();
+    let limits = run.read_limits().await?;
+    let lowest_limit =
+        [limits.maxmemory_bytes, limits.memory_limit_bytes].into_iter().flatten().min();
+    let Some(full_bytes) = lowest_limit else {
         run.skip(
             "it has neither maxmemory nor a memory limit, so it grows until its node is out of \
              memory"
@@ -17,56 +28,79 @@ pub(super) async fn inject(run: &Run) -> Result {
         );
         return Ok(());
     };
+
     if limits.memory_limit_bytes.is_some() {
         run.target().enforce_memory_limits().await?;
     }
-    let bytes = run.reserve(full, 3).await?;
-    if bytes < full {
-        run.configure(&master, "maxmemory", bytes).await?;
+    // If the data budget allows only a sample, Redis must be full at the size of the sample.
+    let limit_bytes = run.reserve(full_bytes, COST_PER_BYTE).await?;
+    if limit_bytes < full_bytes {
+        run.configure(&master, "maxmemory", limit_bytes).await?;
     }
+
     run.begin_fault(std::slice::from_ref(&master), "is full");
-    let filled = run.fill(&master, bytes + bytes / 4 + (16 << 20)).await?;
+    let when_full = fill_to_limit(run, &master, limit_bytes).await?;
+    if when_full == WhenFull::Ends {
+        return Ok(());
+    }
+
+    // A volatile policy refuses writes too, once it has evicted every key that expires.
+    if when_full == WhenFull::Refuses || may_have_volatile_policy(run) {
+        run.make_room(&master).await?;
+    }
+    save_under_load(run, &master).await
+}
+
+/// Writes until Redis reaches a limit. Records and returns how Redis reacts.
+async fn fill_to_limit(run: &Run, master: &Member, limit_bytes: u64) -> Result<WhenFull> {
+    let max_bytes = limit_bytes + limit_bytes / 4 + OVERFILL_MARGIN_BYTES;
+    let filled = run.fill(master, max_bytes).await?;
+
     let when_full = match &filled {
         Filled::Evicting => WhenFull::Evicts,
         Filled::Refused(reply) if reply.starts_with("OOM") => WhenFull::Refuses,
         Filled::Ended => WhenFull::Ends,
         Filled::Refused(reply) => {
-            return Err(Error::Undecided(format!(
-                "Redis refused data before it was full: {reply}"
-            )));
+            let message = format!("Redis refused data before it was full: {reply}");
+            return Err(Error::Undecided(message));
         }
         Filled::Done => {
-            return Err(Error::Undecided(format!(
-                "Redis took more than {} and reached no limit",
-                size(bytes)
-            )));
+            let message =
+                format!("Redis took more than {} and reached no limit", size(limit_bytes));
+            return Err(Error::Undecided(message));
         }
     };
+
     run.measure(|capacity| {
-        (capacity.when_full, capacity.reply) = (Some(when_full), filled.reply());
+        capacity.when_full = Some(when_full);
+        capacity.reply = filled.reply();
     });
-    if when_full == WhenFull::Ends {
-        return Ok(());
-    }
-    // A volatile policy refuses writes too, once it has evicted every key that expires.
-    let is_volatile = run.observation.borrow().shards[0]
-        .config
-        .get("maxmemory-policy")
-        .is_none_or(|policy| policy.starts_with("volatile"));
-    if when_full == WhenFull::Refuses || is_volatile {
-        run.make_room(&master).await?;
-    }
+    Ok(when_full)
+}
+
+/// Whether `maxmemory-policy` is one of the `volatile-*` policies, or is not known.
+fn may_have_volatile_policy(run: &Run) -> bool {
+    let observation = run.observation.borrow();
+    let policy = observation.shards[0].config.get("maxmemory-policy");
+    policy.is_none_or(|policy| policy.starts_with("volatile"))
+}
+
+/// Makes Redis save while keys are overwritten, and records whether the save failed. Does nothing
+/// if this Redis never saves.
+async fn save_under_load(run: &Run, master: &Member) -> Result {
     let persistence = run.observation.borrow().shards[0].persistence.clone();
     // A replica that connects makes its master save too.
-    let save = match (
-        persistence.append_only,
-        persistence.snapshots || run.view().replicas().next().is_some(),
-    ) {
-        (true, _) => Save::Rewrite,
-        (false, true) => Save::Snapshot,
-        (false, false) => return Ok(()),
+    let takes_snapshots = persistence.snapshots || run.view().replicas().next().is_some();
+    let save = if persistence.append_only {
+        Save::Rewrite
+    } else if takes_snapshots {
+        Save::Snapshot
+    } else {
+        return Ok(());
     };
-    let has_failed = run.save(&master, save, true).await?.is_some_and(|saved| !saved.succeeded);
+
+    let saved = run.save(master, save, true).await?;
+    let has_failed = saved.is_some_and(|saved| !saved.succeeded);
     run.measure(|capacity| capacity.save_failed = has_failed);
     Ok(())
 }

@@ -20,7 +20,7 @@ mod upgrade;
 
 use super::{Event, run::Inject};
 
-/// All faults of the event.
+/// Returns the function that injects all faults of the event.
 pub(crate) fn whole(event: Event) -> Inject {
     match event {
         Event::ContainerKilled => |run| Box::pin(container_killed::inject(run)),
@@ -43,10 +43,16 @@ pub(crate) fn whole(event: Event) -> Inject {
     }
 }
 
-/// The first faults and the last one, for a deployment each. The first ones replace pods, and may
-/// heal what only a pod of the first start has.
+/// Splits an event into its first faults and its last fault, so that each part can run against a
+/// fresh deployment. Returns `None` for an event that is not split.
+///
+/// The first faults replace pods, which may hide a defect that only the original pods have.
 pub(crate) fn parts(event: Event) -> Option<[Inject; 2]> {
-    let first: Inject = |run| Box::pin(async { failover::crash_twice(run).await.map(drop) });
-    let last: Inject = |run| Box::pin(failover::freeze_master(run));
-    (event == Event::Failover).then_some([first, last])
+    if event != Event::Failover {
+        return None;
+    }
+
+    let first_faults: Inject = |run| Box::pin(async { failover::crash_twice(run).await.map(drop) });
+    let last_fault: Inject = |run| Box::pin(failover::freeze_master(run));
+    Some([first_faults, last_fault])
 }

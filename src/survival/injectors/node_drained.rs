@@ -1,4 +1,4 @@
-//! Injects the event `node-drained`.
+//! Injects the event `node-drained`: the node of a Redis pod is cordoned and its pods are evicted.
 
 use crate::survival::{
     Error, Result,
@@ -7,16 +7,18 @@ use crate::survival::{
 };
 
 pub(super) async fn inject(run: &Run) -> Result {
+    let is_daemon_set = run.plan.redis.server.id.workload.kind == "DaemonSet";
+
     match run.inject_fault(FaultKind::DrainNode, &run.victims()).await {
+        Ok(()) if is_daemon_set => {
+            run.skip("a drain leaves the pods of a DaemonSet running".into());
+        }
+        Ok(()) => run.await_rescheduling().await?,
         Err(Error::Fault(error)) => match *error {
             FaultError::Kept(reason) => run.skip(format!("its node cannot be drained: {reason}")),
             other => return Err(other.into()),
         },
         Err(error) => return Err(error),
-        Ok(()) if run.plan.redis.server.id.workload.kind == "DaemonSet" => {
-            run.skip("a drain leaves the pods of a DaemonSet running".into());
-        }
-        Ok(()) => run.await_rescheduling().await?,
     }
     run.heal().await
 }

@@ -1,4 +1,5 @@
-//! Injects the event `node-lost`.
+//! Injects the event `node-lost`: the node of a Redis pod stops, and stays off until its pods have
+//! been rescheduled.
 
 use crate::survival::{
     Result, fault,
@@ -6,15 +7,14 @@ use crate::survival::{
 };
 
 pub(super) async fn inject(run: &Run) -> Result {
-    let (victims, namespace) = (run.victims(), &run.plan.redis.server.id.workload.namespace);
+    let victims = run.victims();
     run.inject_fault(FaultKind::LoseNode, &victims).await?;
-    run.during(fault::remove_pods_of_lost_node(
-        run.target(),
-        &victims[0].node,
-        namespace,
-        run.plan.start_timeout,
-    ))
-    .await?;
+
+    let node = &victims[0].node;
+    let namespace = &run.plan.redis.server.id.workload.namespace;
+    let slack = run.plan.start_timeout;
+    run.during(fault::remove_pods_of_lost_node(run.target(), node, namespace, slack)).await?;
+
     run.await_rescheduling().await?;
     run.heal().await
 }

@@ -1,7 +1,10 @@
-//! Injects the event `power-cut`.
+//! Injects the event `power-cut`: all nodes of the deployment lose power while clients write.
+//!
+//! Killing a process does not lose its unsynced writes, because they stay in the page cache. So the
+//! target watches each data volume, and drops the unsynced data once the processes have exited.
 
 use crate::{
-    base::wait::Poll,
+    base::{wait, wait::Poll},
     survival::{Error, Result, observation::Shard, run::Run, traffic::Progress, view::Member},
     targets::{Capability, Disk},
 };
@@ -9,80 +12,39 @@ use futures::future::{select_all, try_join_all};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::sync::watch::Receiver;
 
-/// Longer than `appendfsync everysec` may be behind.
+/// How long clients write before the cut. This is longer than `appendfsync everysec` may lag.
 const WRITING_MS: u64 = 3000;
-/// Longer than the time between two syncs of `appendfsync everysec`.
-const NEXT_SYNC: Duration = Duration::from_millis(1500);
-/// A longer wait could lose more than `appendfsync everysec` allows.
-const NEXT_WRITE: Duration = Duration::from_millis(500);
+/// Longer than the time between two syncs with `appendfsync everysec`.
+const NEXT_SYNC_TIMEOUT: Duration = Duration::from_millis(1500);
+/// A longer wait for a write could lose more than `appendfsync everysec` allows.
+const NEXT_WRITE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The watched volumes of the Redis that keep their data on one.
+#[derive(Default)]
+struct WatchedDisks {
+    all: Vec<Receiver<Disk>>,
+    of_masters: Vec<Receiver<Disk>>,
+}
 
 pub(super) async fn inject(run: &Run) -> Result {
-    let (target, members) = (run.target(), run.view().members);
+    let target = run.target();
+    let members = run.view().members;
     target.capability(Capability::PowerLoss).await?;
-    let (mut disks, mut of_masters) = (Vec::new(), Vec::new());
-    for member in members.iter().filter(|member| member.redis().is_some()) {
-        if let Some(directory) = run.directory_on_volume(member).await? {
-            let disk = target.watch_disk(&run.deployment.container(member), &directory).await?;
-            if member.redis().is_some_and(|redis| redis.follows.is_none()) {
-                of_masters.push(disk.clone());
-            }
-            disks.push(disk);
-        }
-    }
-    let until = run.deployment.now_ms() + WRITING_MS;
-    run.watch(async |view| {
-        Ok(if view.at_ms < until {
-            run.awaiting("clients to write", until)
-        } else {
-            Poll::Ready(())
-        })
-    })
-    .await?;
-    // Stopping a node takes time, in which a sync would save everything.
-    for disk in &disks {
-        disk.borrow().hold.notify_one();
-    }
-    let client = run
-        .write_progress()
-        .filter(|_| run.observation.borrow().shards.first().is_some_and(syncs_later));
-    let held = client.as_ref().map(|client| *client.borrow());
-    run.during(next_sync(of_masters)).await?;
-    let is_idle = match client.zip(held) {
-        Some((client, held)) if !disks.is_empty() => !writes_again(client, &held).await,
-        _ => false,
-    };
-    let has_restarted = |old: &&Member| run.view().members.iter().any(|now| now.is_restart_of(old));
-    if let Some(member) = members.iter().find(has_restarted) {
-        return Err(Error::Undecided(format!(
-            "{} restarted before the power cut, so its syncs are not known",
-            member.pod
-        )));
-    }
+
+    let mut disks = watch_disks(run, &members).await?;
+    let_clients_write(run).await?;
+    let is_client_idle = block_syncs(run, &disks.all, disks.of_masters).await?;
+    ensure_no_restart(run, &members)?;
+
     let nodes: BTreeSet<&String> =
         members.iter().map(|member| &member.node).filter(|node| !node.is_empty()).collect();
     run.begin_fault(&members, "loses its power");
     try_join_all(nodes.iter().map(|node| target.stop_node(node))).await?;
-    let (mut dropped, mut slowest) = (0, Duration::ZERO);
-    for disk in &mut disks {
-        let ended = crate::base::wait::at_most(
-            run.plan.start_timeout,
-            "unsynced data to be dropped",
-            disk.wait_for(|disk| disk.dropped.is_some()),
-        );
-        let disk = ended.await.and_then(|disk| disk.ok().as_deref().cloned()).unwrap_or_default();
-        let bytes = disk.dropped.unwrap_or_else(|| Err("a process outlived its node".into()));
-        dropped += bytes.map_err(|why| {
-            Error::Undecided(format!("unsynced data could not be dropped: {why}"))
-        })?;
-        slowest = slowest.max(disk.slowest_sync);
-    }
-    run.measure(|capacity| {
-        (capacity.dropped_bytes, capacity.slowest_sync_ms) =
-            (Some(dropped), slowest.as_millis().try_into().ok());
-    });
+    let dropped_bytes = record_dropped_data(run, &mut disks.all).await?;
     try_join_all(nodes.iter().map(|node| target.start_node(node))).await?;
+
     // Without a write to lose, every setting would pass.
-    if is_idle && dropped == 0 {
+    if is_client_idle && dropped_bytes == 0 {
         return Err(Error::Undecided(
             "Redis acknowledged no write after its last sync, so a power cut could lose none"
                 .into(),
@@ -91,28 +53,136 @@ pub(super) async fn inject(run: &Run) -> Result {
     Ok(())
 }
 
-/// Returns when one of the disks begins its next sync: the moment with the most unsynced writes.
-async fn next_sync(mut disks: Vec<Receiver<Disk>>) -> Result {
-    disks.retain(|disk| disk.borrow().has_synced);
-    if !disks.is_empty() {
-        let held = disks
-            .iter_mut()
-            .map(|disk| Box::pin(async move { disk.wait_for(|disk| disk.is_held).await.is_ok() }));
-        // If no sync follows, this moment is as bad as any.
-        crate::base::wait::at_most(NEXT_SYNC, "the next sync", select_all(held)).await;
+async fn watch_disks(run: &Run, members: &[Member]) -> Result<WatchedDisks> {
+    let mut disks = WatchedDisks::default();
+    for member in members {
+        let Some(redis) = member.redis() else { continue };
+        let Some(directory) = run.directory_on_volume(member).await? else { continue };
+
+        let disk = run.target().watch_disk(&run.deployment.container(member), &directory).await?;
+        if redis.follows.is_none() {
+            disks.of_masters.push(disk.clone());
+        }
+        disks.all.push(disk);
     }
-    Ok(())
+    Ok(disks)
+}
+
+async fn let_clients_write(run: &Run) -> Result {
+    let until = run.deployment.now_ms() + WRITING_MS;
+    run.watch(async |view| {
+        if view.at_ms < until {
+            return Ok(run.awaiting("clients to write", until));
+        }
+        Ok(Poll::Ready(()))
+    })
+    .await
+}
+
+/// Blocks all further syncs, and waits for the worst moment for a power cut. Stopping a node takes
+/// time, in which a sync would otherwise save everything.
+///
+/// Returns whether the client is idle: Redis should go on acknowledging writes without a sync, but
+/// it has acknowledged none.
+async fn block_syncs(
+    run: &Run,
+    disks: &[Receiver<Disk>],
+    master_disks: Vec<Receiver<Disk>>,
+) -> Result<bool> {
+    for disk in disks {
+        disk.borrow().hold.notify_one();
+    }
+
+    let expects_writes =
+        run.observation.borrow().shards.first().is_some_and(acknowledges_before_sync);
+    let client = if expects_writes { run.write_progress() } else { None };
+    let progress_at_block = client.as_ref().map(|client| *client.borrow());
+
+    run.during(await_next_sync(master_disks)).await?;
+
+    if !disks.is_empty()
+        && let Some(client) = client
+        && let Some(before) = progress_at_block
+    {
+        return Ok(!writes_again(client, &before).await);
+    }
+    Ok(false)
 }
 
 /// Whether Redis acknowledges a write before it syncs the append-only file.
-fn syncs_later(shard: &Shard) -> bool {
+fn acknowledges_before_sync(shard: &Shard) -> bool {
     shard.persistence.append_only
         && shard.config.get("appendfsync").is_some_and(|policy| policy != "always")
 }
 
+/// Waits until one of the disks begins its next sync. That moment has the most unsynced writes.
+async fn await_next_sync(mut disks: Vec<Receiver<Disk>>) -> Result {
+    disks.retain(|disk| disk.borrow().has_synced);
+    if disks.is_empty() {
+        return Ok(());
+    }
+
+    let blocked_syncs = disks.iter_mut().map(|disk| Box::pin(await_blocked_sync(disk)));
+    // If no sync follows, this moment is as bad as any.
+    wait::at_most(NEXT_SYNC_TIMEOUT, "the next sync", select_all(blocked_syncs)).await;
+    Ok(())
+}
+
+/// Waits until a thread is blocked in a sync of this disk, or until the watch has ended.
+async fn await_blocked_sync(disk: &mut Receiver<Disk>) {
+    _ = disk.wait_for(|disk| disk.is_held).await;
+}
+
+/// Waits briefly for more acknowledged writes than `before`, and returns whether there is one.
 async fn writes_again(mut client: Receiver<Progress>, before: &Progress) -> bool {
-    let written =
-        async { client.wait_for(|now| now.acknowledged > before.acknowledged).await.is_ok() };
-    crate::base::wait::at_most(NEXT_WRITE, "a write after the last sync", written).await
-        == Some(true)
+    let next_write = client.wait_for(|progress| progress.acknowledged > before.acknowledged);
+    let result = wait::at_most(NEXT_WRITE_TIMEOUT, "a write after the last sync", next_write).await;
+    matches!(result, Some(Ok(_)))
+}
+
+/// Fails if one of the members has restarted since its disk is watched.
+fn ensure_no_restart(run: &Run, members: &[Member]) -> Result {
+    let view = run.view();
+    for member in members {
+        if view.members.iter().any(|current| current.is_restart_of(member)) {
+            return Err(Error::Undecided(format!(
+                "{} restarted before the power cut, so its syncs are not known",
+                member.pod
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Waits until each disk has dropped its unsynced data. Records the dropped bytes and the slowest
+/// sync, and returns the dropped bytes.
+async fn record_dropped_data(run: &Run, disks: &mut [Receiver<Disk>]) -> Result<u64> {
+    let mut dropped_bytes = 0;
+    let mut slowest_sync = Duration::ZERO;
+    for disk in disks {
+        let state = await_final_state(disk, run.plan.start_timeout).await;
+        match state.dropped.unwrap_or_else(|| Err("a process outlived its node".into())) {
+            Ok(bytes) => dropped_bytes += bytes,
+            Err(why) => {
+                return Err(Error::Undecided(format!("unsynced data could not be dropped: {why}")));
+            }
+        }
+        slowest_sync = slowest_sync.max(state.slowest_sync);
+    }
+
+    run.measure(|capacity| {
+        capacity.dropped_bytes = Some(dropped_bytes);
+        capacity.slowest_sync_ms = slowest_sync.as_millis().try_into().ok();
+    });
+    Ok(dropped_bytes)
+}
+
+/// Returns the state of the disk after its processes have exited, or the default state if the disk
+/// does not report that in time.
+async fn await_final_state(disk: &mut Receiver<Disk>, timeout: Duration) -> Disk {
+    let dropped = disk.wait_for(|disk| disk.dropped.is_some());
+    match wait::at_most(timeout, "unsynced data to be dropped", dropped).await {
+        Some(Ok(state)) => Disk::clone(&state),
+        Some(Err(_)) | None => Disk::default(),
+    }
 }

@@ -1,10 +1,14 @@
-//! Injects the event `restart-at-capacity`.
+//! Injects the event `restart-at-capacity`: a pod is deleted while Redis holds a full data set.
+//!
+//! The event measures the CPU time of saving and of loading that data, so that the checks can
+//! compare them with the pod's grace period and with its probes.
 
 use crate::{
     base::wait::Poll,
     survival::{
         Error, Result,
         capacity::scale,
+        deadline::Progress,
         fault,
         fault::Deletion,
         run::{Filled, Run, Save},
@@ -12,20 +16,24 @@ use crate::{
     },
 };
 
-/// The final snapshot cannot report its CPU time, so an earlier one of this size does.
-const TIMED_BYTES: u64 = 64 << 20;
+/// The data budget that one byte of data costs.
+const COST_PER_BYTE: u64 = 3;
+/// The snapshot at shutdown cannot report its CPU time, so an earlier one of this size is timed.
+const TIMED_SNAPSHOT_BYTES: u64 = 64 << 20;
 /// The kubelet waits at least this long after SIGTERM.
-const LEAST_GRACE_MS: u64 = 2000;
+const MIN_GRACE_MS: u64 = 2000;
 
 pub(super) async fn inject(run: &Run) -> Result {
-    let (master, persistence) =
-        (run.master(), run.observation.borrow().shards[0].persistence.clone());
-    if !persistence.append_only && !persistence.snapshots && run.view().replicas().next().is_none()
-    {
+    let master = run.master();
+    let persistence = run.observation.borrow().shards[0].persistence.clone();
+    let writes_files = persistence.append_only || persistence.snapshots;
+    if !writes_files && run.view().replicas().next().is_none() {
         run.skip("Redis writes nothing to disk, so a restart has nothing to save or load".into());
         return Ok(());
     }
-    let Some(full) = run.data_size(&run.read_limits().await?) else {
+
+    let limits = run.read_limits().await?;
+    let Some(full_bytes) = run.data_size(&limits) else {
         run.skip(
             "it has neither maxmemory nor a memory limit: name the size of your data with \
              --data-size"
@@ -33,92 +41,149 @@ pub(super) async fn inject(run: &Run) -> Result {
         );
         return Ok(());
     };
-    let bytes = run.reserve(full, 3).await?;
-    let mut is_up = fill(run, &master, bytes.min(TIMED_BYTES)).await?;
-    if is_up && persistence.snapshots {
-        let cpu_ms = run
-            .save(&master, Save::Snapshot, false)
-            .await?
-            .filter(|saved| saved.succeeded)
-            .map(|saved| saved.cpu_ms);
-        let grace_ms = (fault::grace_period(&run.deployment.pod(&master).json).as_secs() * 1000)
-            .max(LEAST_GRACE_MS);
-        run.measure(|capacity| {
-            (capacity.save_cpu_ms, capacity.grace_ms) =
-                (cpu_ms.map(|ms| scale(ms, full, capacity.data_bytes)), Some(grace_ms));
-        });
+    let bytes = run.reserve(full_bytes, COST_PER_BYTE).await?;
+
+    // Fill in two stages, and time a snapshot between them.
+    let mut is_running = fill(run, &master, bytes.min(TIMED_SNAPSHOT_BYTES)).await?;
+    if is_running {
+        if persistence.snapshots {
+            time_snapshot(run, &master, full_bytes).await?;
+        }
+        is_running = fill(run, &master, bytes).await?;
     }
-    is_up = is_up && fill(run, &master, bytes).await?;
-    if !is_up {
+    if !is_running {
         run.begin_fault(std::slice::from_ref(&master), "is filled");
         return Ok(());
     }
-    let (victims, before) = (run.victims(), run.view());
-    let victim = victims
-        .iter()
-        .find(|victim| victim.uid == master.uid)
-        .or(victims.first())
-        .unwrap_or(&master);
-    run.begin_fault(std::slice::from_ref(victim), "is deleted with a full data set");
-    run.delete(std::slice::from_ref(victim), Deletion::InOrder).await?;
-    watch_loading(run, victim, &before).await
+
+    delete_and_watch_loading(run, &master).await
 }
 
-/// Returns whether Redis still runs.
+/// Fills the master up to `bytes`. Returns whether Redis still runs.
 async fn fill(run: &Run, master: &Member, bytes: u64) -> Result<bool> {
     match run.fill(master, bytes).await? {
         Filled::Refused(reply) => Err(Error::Undecided(format!("Redis refused data: {reply}"))),
-        filled => Ok(filled != Filled::Ended),
+        Filled::Done | Filled::Evicting => Ok(true),
+        Filled::Ended => Ok(false),
     }
 }
 
-/// Follows the pod that replaces `old` until it has loaded or is restarted. Records the CPU time of
-/// loading, and what the probes say.
-async fn watch_loading(run: &Run, old: &Member, before: &View) -> Result {
-    let is_new = |member: &&Member| {
-        (&member.workload, &member.container) == (&old.workload, &old.container)
-            && before.members.iter().all(|known| known.uid != member.uid)
+/// Takes a snapshot. Records its CPU time, scaled to `full_bytes`, and the pod's grace period.
+async fn time_snapshot(run: &Run, master: &Member, full_bytes: u64) -> Result {
+    let saved = run.save(master, Save::Snapshot, false).await?;
+    let cpu_ms = saved.filter(|saved| saved.succeeded).map(|saved| saved.cpu_ms);
+
+    let grace_period = fault::grace_period(&run.deployment.pod(master).json);
+    let grace_ms = (grace_period.as_secs() * 1000).max(MIN_GRACE_MS);
+
+    run.measure(|capacity| {
+        capacity.save_cpu_ms = cpu_ms.map(|ms| scale(ms, full_bytes, capacity.data_bytes));
+        capacity.grace_ms = Some(grace_ms);
+    });
+    Ok(())
+}
+
+/// Deletes one victim's pod, preferably the master's. Then follows its replacement until that has
+/// loaded the data or is restarted.
+async fn delete_and_watch_loading(run: &Run, master: &Member) -> Result {
+    let victims = run.victims();
+    let before = run.view();
+    let master_as_victim = victims.iter().find(|victim| victim.uid == master.uid);
+    let victim = master_as_victim.or(victims.first()).unwrap_or(master);
+
+    run.begin_fault(std::slice::from_ref(victim), "is deleted with a full data set");
+    run.delete(std::slice::from_ref(victim), Deletion::InOrder).await?;
+
+    let mut loading = LoadingWatch {
+        run,
+        deleted: victim,
+        before: &before,
+        total_keys: run.filled_keys(),
+        loaded_keys: 0,
+        progress: run.progress(),
     };
-    let (keys, mut loaded, mut progress) = (run.filled_keys(), 0, run.progress());
-    run.watch(async |view| {
-        progress.record(view);
-        let Some(new) = view.members.iter().find(is_new) else {
-            let until = progress.advanced_ms + run.timeouts.slack / 2;
-            return Ok(if view.at_ms < until {
-                run.awaiting(format!("a pod to replace {}", old.pod), until)
-            } else {
-                Poll::Ready(())
-            });
+    run.watch(async |view| loading.poll(view).await).await
+}
+
+/// Follows the pod that replaces a deleted one. Records the CPU time of loading, and the results of
+/// the pod's probes while Redis loads.
+struct LoadingWatch<'r> {
+    run: &'r Run,
+    deleted: &'r Member,
+    /// The view before the deletion.
+    before: &'r View,
+    total_keys: u64,
+    /// The number of keys at the last measurement.
+    loaded_keys: u64,
+    progress: Progress,
+}
+
+impl LoadingWatch<'_> {
+    async fn poll(&mut self, view: &View) -> Result<Poll<()>> {
+        let run = self.run;
+        self.progress.record(view);
+
+        let Some(new) = view.members.iter().find(|member| self.is_replacement(member)) else {
+            let until = self.progress.advanced_ms + run.timeouts.slack / 2;
+            if view.at_ms < until {
+                return Ok(run.awaiting(format!("a pod to replace {}", self.deleted.pod), until));
+            }
+            return Ok(Poll::Ready(()));
         };
         if new.restarts > 0 && new.last_exit.is_some() {
             run.measure(|capacity| capacity.exit.clone_from(&new.last_exit));
             return Ok(Poll::Ready(()));
         }
+
         let is_loading = matches!(&new.state, State::Silent(why) if why.contains("LOADING"));
-        let info = if is_loading || new.answers() { run.info(new).await? } else { None };
+        if is_loading || new.answers() {
+            self.record_load_time(new).await?;
+            record_probes(run, new).await?;
+        }
+
+        let until = self.progress.member_deadline(new, &run.timeouts);
+        if new.answers() || view.at_ms > until {
+            return Ok(Poll::Ready(()));
+        }
+        // Polls slow down while the text stays the same, so it includes the number of keys.
+        Ok(run.awaiting(format!("{} to load: {} keys", new.pod, self.loaded_keys), until))
+    }
+
+    fn is_replacement(&self, member: &Member) -> bool {
+        let has_same_role =
+            member.workload == self.deleted.workload && member.container == self.deleted.container;
+        has_same_role && self.before.members.iter().all(|old| old.uid != member.uid)
+    }
+
+    /// Extrapolates the CPU time of loading from the keys that are loaded so far.
+    async fn record_load_time(&mut self, member: &Member) -> Result {
+        let Some(info) = self.run.info(member).await? else { return Ok(()) };
+
         // With fewer keys, the start of the process would dominate the time.
-        if let Some(info) = info.filter(|info| info.keys() > loaded.max(keys / 20)) {
-            loaded = info.keys();
-            run.measure(|capacity| {
-                capacity.load_cpu_ms =
-                    Some(capacity.at_full_size(scale(info.cpu_ms(""), keys.max(loaded), loaded)));
-            });
+        let min_keys = self.total_keys / 20;
+        let keys = info.keys();
+        if keys <= self.loaded_keys.max(min_keys) {
+            return Ok(());
         }
-        if (is_loading || new.answers()) && run.measure(|capacity| capacity.probes.is_empty()) {
-            let probes = run
-                .try_probes(new, async || {
-                    Ok(run.info(new).await?.is_some_and(|info| info.number("loading") == 1))
-                })
-                .await?;
-            run.measure(|capacity| capacity.probes = probes);
-        }
-        let until = progress.member_deadline(new, &run.timeouts);
-        // A new text keeps the polls frequent.
-        Ok(if new.answers() || view.at_ms > until {
-            Poll::Ready(())
-        } else {
-            run.awaiting(format!("{} to load: {loaded} keys", new.pod), until)
-        })
-    })
-    .await
+        self.loaded_keys = keys;
+
+        let cpu_ms = scale(info.cpu_ms(""), self.total_keys.max(keys), keys);
+        self.run.measure(|capacity| capacity.load_cpu_ms = Some(capacity.at_full_size(cpu_ms)));
+        Ok(())
+    }
+}
+
+/// Runs the member's probes and records their results, unless some are recorded already. A result
+/// counts only if Redis is still loading afterwards.
+async fn record_probes(run: &Run, member: &Member) -> Result {
+    if run.measure(|capacity| capacity.probes.is_empty()) {
+        let probes = run.try_probes(member, async || is_still_loading(run, member).await).await?;
+        run.measure(|capacity| capacity.probes = probes);
+    }
+    Ok(())
+}
+
+async fn is_still_loading(run: &Run, member: &Member) -> Result<bool> {
+    let info = run.info(member).await?;
+    Ok(info.is_some_and(|info| info.number("loading") == 1))
 }

@@ -1,5 +1,5 @@
-//! Injects the event `rollout`: first of Redis, then of the Sentinels that have workloads of their
-//! own.
+//! Injects the event `rollout`. It restarts the workload of Redis first, and then those of the
+//! Sentinels that have workloads of their own.
 
 use crate::{
     manifest::ObjectKey,
@@ -7,73 +7,95 @@ use crate::{
 };
 use std::collections::BTreeSet;
 
-fn has_rollout(workload: &ObjectKey) -> bool {
-    matches!(workload.kind.as_str(), "Deployment" | "StatefulSet" | "DaemonSet")
-}
-
 pub(super) async fn inject(run: &Run) -> Result {
-    let servers = &run.deployment.servers;
-    let workload = &servers[0].role.id.workload;
+    let redis = &run.deployment.servers[0];
+    let workload = &redis.role.id.workload;
     if !has_rollout(workload) {
         run.skip(format!("a {} has no rollout", workload.kind));
         return Ok(());
     }
-    let members = |is_own: &dyn Fn(&Member) -> bool| {
-        run.view().members.into_iter().filter(is_own).collect::<Vec<_>>()
-    };
-    let is_redis = |member: &Member| servers[0].runs(member);
-    let old = members(&is_redis);
-    run.begin_fault(&old, "is replaced by a rollout");
-    let is_done = restart(run, &[workload].into(), &old, &is_redis).await?;
 
-    let runs_redis = |key: &ObjectKey| {
-        servers.iter().any(|server| !server.is_sentinel && server.role.id.workload == *key)
-    };
-    // Sentinels that never ran have a finding already.
-    let was_down = |key: &ObjectKey| {
-        run.observation
-            .borrow()
-            .before
-            .problems
-            .iter()
-            .any(|problem| problem.kind.is_of_a_pod() && problem.workload == key.to_string())
-    };
-    let sentinels = servers.iter().map(|server| &server.role.id.workload);
-    let sentinels: BTreeSet<_> =
-        sentinels.filter(|key| has_rollout(key) && !runs_redis(key) && !was_down(key)).collect();
-    if is_done && !sentinels.is_empty() && run.recover(0).await? {
-        let is_sentinel =
-            |member: &Member| sentinels.iter().any(|key| key.to_string() == member.workload);
-        let old = members(&is_sentinel);
-        run.update_fault(|fault| fault.pods.extend(old.iter().map(|member| member.pod.clone())));
-        restart(run, &sentinels, &old, &is_sentinel).await?;
+    let is_redis = |member: &Member| redis.runs(member);
+    let old_members: Vec<Member> = run.view().members.into_iter().filter(is_redis).collect();
+    run.begin_fault(&old_members, "is replaced by a rollout");
+    let has_finished = restart(run, &BTreeSet::from([workload]), &old_members, &is_redis).await?;
+
+    let sentinels = sentinel_workloads(run);
+    if has_finished && !sentinels.is_empty() && run.recover(0).await? {
+        restart_sentinels(run, &sentinels).await?;
     }
     Ok(())
 }
 
-/// Replaces the `old` members of these workloads. Returns whether the rollout finished.
+fn has_rollout(workload: &ObjectKey) -> bool {
+    matches!(workload.kind.as_str(), "Deployment" | "StatefulSet" | "DaemonSet")
+}
+
+/// Returns the workloads that run Sentinels but no Redis, and that can be restarted.
+fn sentinel_workloads(run: &Run) -> BTreeSet<&ObjectKey> {
+    let mut workloads = BTreeSet::new();
+    for server in &run.deployment.servers {
+        let workload = &server.role.id.workload;
+        // Sentinels that never ran have a finding already.
+        if has_rollout(workload) && !runs_redis(run, workload) && !was_down(run, workload) {
+            workloads.insert(workload);
+        }
+    }
+    workloads
+}
+
+fn runs_redis(run: &Run, workload: &ObjectKey) -> bool {
+    let servers = &run.deployment.servers;
+    servers.iter().any(|server| !server.is_sentinel && server.role.id.workload == *workload)
+}
+
+/// Whether a pod of the workload had a problem before the event.
+fn was_down(run: &Run, workload: &ObjectKey) -> bool {
+    let name = workload.to_string();
+    let observation = run.observation.borrow();
+    let problems = &observation.before.problems;
+    problems.iter().any(|problem| problem.kind.is_of_a_pod() && problem.workload == name)
+}
+
+/// Restarts the Sentinels' workloads, and adds their pods to the recorded fault.
+async fn restart_sentinels(run: &Run, workloads: &BTreeSet<&ObjectKey>) -> Result {
+    let names: Vec<String> = workloads.iter().map(ToString::to_string).collect();
+    let is_sentinel = |member: &Member| names.contains(&member.workload);
+    let old_members: Vec<Member> = run.view().members.into_iter().filter(is_sentinel).collect();
+
+    let old_pods = old_members.iter().map(|member| member.pod.clone());
+    run.update_fault(|fault| fault.pods.extend(old_pods));
+
+    restart(run, workloads, &old_members, &is_sentinel).await?;
+    Ok(())
+}
+
+/// Replaces the old members of these workloads. `is_in_workloads` selects the members of the
+/// workloads, old or new. Returns whether the rollout finished.
 async fn restart(
     run: &Run,
     workloads: &BTreeSet<&ObjectKey>,
-    old: &[Member],
-    is_own: &dyn Fn(&Member) -> bool,
+    old_members: &[Member],
+    is_in_workloads: &dyn Fn(&Member) -> bool,
 ) -> Result<bool> {
-    // An operator would take back a change of the template.
-    let mut is_manual = run.plan.resource().is_some();
-    for workload in workloads.iter().filter(|_| run.plan.resource().is_none()) {
-        is_manual |= fault::restart_workload(run.target(), workload).await?;
-    }
-    // A pod with a blocked sidecar never becomes ready, so its controller would not go on either.
-    if is_manual || old.iter().any(|member| member.blocked_sidecar.is_some()) {
-        for pod in old.chunks(1).rev() {
-            run.delete(pod, Deletion::InOrder).await?;
-            if !run.recover(0).await? {
-                return Ok(false);
-            }
+    // An operator would revert a change of the template.
+    let has_operator = run.plan.resource().is_some();
+    let mut has_on_delete_strategy = false;
+    if !has_operator {
+        for workload in workloads {
+            has_on_delete_strategy |= fault::restart_workload(run.target(), workload).await?;
         }
-        return Ok(true);
     }
-    let Some(stuck) = run.await_rollout(old, is_own).await? else { return Ok(true) };
+
+    // A pod with a blocked sidecar never becomes ready, so its controller would not continue.
+    let has_blocked_sidecar = old_members.iter().any(|member| member.blocked_sidecar.is_some());
+    if has_operator || has_on_delete_strategy || has_blocked_sidecar {
+        return delete_one_by_one(run, old_members).await;
+    }
+
+    let Some(stuck) = run.await_rollout(old_members, is_in_workloads).await? else {
+        return Ok(true);
+    };
     if stuck.all_serve && stuck.lacks_node {
         run.skip("no node can take the new pod, and the old pods keep serving".into());
     } else if stuck.all_serve {
@@ -81,4 +103,16 @@ async fn restart(
     }
     run.observation.borrow_mut().stuck_rollout = Some(stuck.reason);
     Ok(false)
+}
+
+/// Deletes the members' pods from the last to the first, and waits for recovery after each. Returns
+/// `false` as soon as the deployment does not recover.
+async fn delete_one_by_one(run: &Run, members: &[Member]) -> Result<bool> {
+    for member in members.iter().rev() {
+        run.delete(std::slice::from_ref(member), Deletion::InOrder).await?;
+        if !run.recover(0).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }

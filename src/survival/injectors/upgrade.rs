@@ -1,4 +1,4 @@
-//! Injects the event `upgrade`.
+//! Injects the event `upgrade`: the new manifests are applied over the running old ones.
 
 use crate::survival::{Error, Result, run::Run};
 
@@ -7,8 +7,9 @@ pub(super) async fn inject(run: &Run) -> Result {
         Error::Undecided("this step needs: Given Redis runs with only what it needs".into())
     })?;
     run.add_samples().await?;
-    let redis: Vec<_> =
+
+    let redis_members: Vec<_> =
         run.view().members.into_iter().filter(|member| !member.is_sentinel).collect();
-    run.begin_fault(&redis, "gets the new manifests");
+    run.begin_fault(&redis_members, "gets the new manifests");
     run.upgrade(plan).await
 }

@@ -1,5 +1,5 @@
-//! Reads from a running container what its manifests leave open: the server's port and generated
-//! files.
+//! Reads two things from a running container that its manifests may not show: the server's port,
+//! and files that are generated at the start. Both are read with shell scripts.
 
 use crate::{
     base::wait::at_most,
@@ -10,69 +10,90 @@ use std::{collections::BTreeMap, time::Duration};
 use tokio::io::AsyncReadExt as _;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-const MAX_BYTES: u64 = 4 << 20;
+const MAX_OUTPUT_BYTES: u64 = 4 << 20;
+/// Prints the command line of each process, one per line.
 const PRINT_TITLES: &str =
     r"for p in /proc/[0-9]*/cmdline; do tr '\0' ' ' < $p; echo; done 2>/dev/null";
+/// Prints the path and the content of each file, both terminated by a NUL byte. An argument is a
+/// file or a directory.
 const PRINT_FILES: &str = r#"for p in "$@"; do for f in "$p" "$p"/*.conf "$p"/*.acl "$p"/*.crt "$p"/*.key "$p"/*.pem; do
 if [ -f "$f" ]; then printf '%s\000' "$f"; head -c 262144 "$f" | tr -d '\000'; printf '\000'; fi; done; done 2>/dev/null"#;
 
-/// The output of a shell script; empty if the container has no shell or has ended.
-async fn output(
+/// Returns the output of a shell script, or an empty string if the container has no shell or has
+/// exited.
+async fn script_output(
     target: &dyn Target,
     container: &ContainerRef,
     script: &str,
     arguments: &[&str],
 ) -> String {
-    let read = async {
-        // Not `exec`: its output goes into the evidence before the redactor knows the secrets in
-        // it.
-        let mut attached =
-            target.attach(container, &[&["sh", "-c", script, "sh"], arguments].concat()).await?;
-        let mut bytes = Vec::new();
-        (&mut attached.stdout).take(MAX_BYTES).read_to_end(&mut bytes).await?;
-        anyhow::Ok(String::from_utf8_lossy(&bytes).into_owned())
-    };
-    let output =
-        at_most(TIMEOUT, "the container's settings", read).await.context("timed out").flatten();
-    output
-        .inspect_err(
-            |error| tracing::debug!(%container, %error, "only the manifests are used to log in"),
-        )
-        .unwrap_or_default()
+    let command = [&["sh", "-c", script, "sh"], arguments].concat();
+    let reading = read_stdout(target, container, &command);
+    let result = at_most(TIMEOUT, "the container's settings", reading).await;
+
+    match result.context("timed out").flatten() {
+        Ok(output) => output,
+        Err(error) => {
+            tracing::debug!(%container, %error, "only the manifests are used to log in");
+            String::new()
+        }
+    }
 }
 
-/// Path → content of these files, and of the config, ACL and PEM files in these directories.
+async fn read_stdout(
+    target: &dyn Target,
+    container: &ContainerRef,
+    command: &[&str],
+) -> anyhow::Result<String> {
+    // `exec` would put the output into the evidence before the redactor knows the secrets in it.
+    let mut attached = target.attach(container, command).await?;
+
+    let mut bytes = Vec::new();
+    (&mut attached.stdout).take(MAX_OUTPUT_BYTES).read_to_end(&mut bytes).await?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Reads these files, and the config, ACL and PEM files in these directories. Returns their
+/// contents by path.
 pub(super) async fn files(
     target: &dyn Target,
     container: &ContainerRef,
     paths: &[&str],
 ) -> BTreeMap<String, String> {
-    let output = output(target, container, PRINT_FILES, paths).await;
-    let parts: Vec<&str> = output.split('\0').collect();
-    parts.chunks_exact(2).map(|file| (file[0].to_owned(), file[1].to_owned())).collect()
+    let output = script_output(target, container, PRINT_FILES, paths).await;
+
+    let mut contents = BTreeMap::new();
+    let mut parts = output.split('\0');
+    while let Some(path) = parts.next()
+        && let Some(content) = parts.next()
+    {
+        contents.insert(path.to_owned(), content.to_owned());
+    }
+    contents
 }
 
-/// The port of the container's server, from its process title; `None` if none runs.
+/// Returns the port in the process title of the container's server, or `None` if no server runs.
 pub(super) async fn listening_port(
     target: &dyn Target,
     container: &ContainerRef,
     is_sentinel: bool,
 ) -> Option<u16> {
-    output(target, container, PRINT_TITLES, &[])
-        .await
-        .lines()
-        .find_map(|title| port_in(title, is_sentinel))
+    let titles = script_output(target, container, PRINT_TITLES, &[]).await;
+    titles.lines().find_map(|title| port_in(title, is_sentinel))
 }
 
-/// The port in `redis-server *:6379 [cluster]`.
+/// Returns the port in a process title such as `redis-server *:6379 [cluster]`. Returns `None` if
+/// the process is not the wanted kind of server, or if its port is 0.
 fn port_in(title: &str, is_sentinel: bool) -> Option<u16> {
     let (program, rest) = title.split_once(' ')?;
-    if !program.ends_with("-server") && !program.ends_with("-sentinel")
-        || rest.contains("[sentinel]") != is_sentinel
-    {
+    let is_server = program.ends_with("-server") || program.ends_with("-sentinel");
+    if !is_server || rest.contains("[sentinel]") != is_sentinel {
         return None;
     }
-    rest.split_whitespace().next()?.rsplit_once(':')?.1.parse().ok().filter(|port| *port != 0)
+
+    let address = rest.split_whitespace().next()?;
+    let (_host, port) = address.rsplit_once(':')?;
+    port.parse().ok().filter(|port| *port != 0)
 }
 
 #[cfg(test)]

@@ -8,28 +8,198 @@ use crate::{
     manifest::roles::Config,
     survival::traffic::{Endpoint, Secret},
 };
+use std::iter;
 
 const MAX_LOGINS: usize = 128;
 const MAX_PREFIXES: usize = 32;
-/// AUTH needs a password even for a user that accepts any.
+const DEFAULT_USER: &str = "default";
+/// The ACL rule for a user that accepts any password. AUTH still needs one, so this word is sent.
 pub(super) const NOPASS: &str = "nopass";
 
-/// A user and a password. No user is `default`; no password is no AUTH.
-pub(super) type Credential = (Option<String>, Option<Secret>);
+/// One login to try.
+#[derive(Clone, PartialEq)]
+pub(super) struct Credential {
+    /// `None` for the user `default`.
+    pub(super) username: Option<String>,
+    /// `None` if the client sends no AUTH.
+    pub(super) password: Option<Secret>,
+}
 
-/// What is known about a server's users, the most likely first.
+/// A value that may be a password, of an unknown user.
+#[derive(Clone)]
+struct PasswordCandidate {
+    /// The name of the variable or the Secret key that holds the value.
+    name: String,
+    password: Secret,
+}
+
+/// The users, passwords and key prefixes found for a server. Each list has the most likely first.
 #[derive(Clone, Default)]
 pub(super) struct Credentials {
-    /// User and password were written together.
+    /// Logins whose user and password were written together.
     pairs: Vec<Credential>,
-    /// Possible passwords, each with the name of its variable or Secret key.
-    values: Vec<(String, Secret)>,
+    candidates: Vec<PasswordCandidate>,
+    /// Users named in ACL rules, or in a login without a password.
     acl_users: Vec<String>,
+    /// The values of variables and Secret keys whose name suggests a user.
     other_users: Vec<String>,
+    /// The key prefixes that ACL rules allow.
     prefixes: Vec<String>,
 }
 
-/// The first `limit` distinct items.
+impl Credentials {
+    /// Adds a login. A user without a password is tried with every password that is found.
+    pub(super) fn add_login(&mut self, user: Option<&str>, password: Option<&str>) {
+        match (user, password) {
+            (user, Some(password)) => {
+                self.pairs.push(credential(user.unwrap_or(DEFAULT_USER), &password.into()));
+            }
+            (Some(user), None) => self.acl_users.push(user.to_owned()),
+            (None, None) => self.pairs.push(Credential { username: None, password: None }),
+        }
+    }
+
+    /// Adds the passwords and ACL rules of a config or ACL file.
+    pub(super) fn add_config(&mut self, config: &Config) {
+        self.add_password_setting(config, "requirepass", None);
+        self.add_password_setting(config, "masterauth", config.value("masteruser"));
+
+        for line in config.settings("user") {
+            // On a command line, one argument may hold the user and all its rules.
+            let mut words = line.values.iter().flat_map(|value| value.split_whitespace());
+            let Some(user) = words.next() else { continue };
+            self.add_login(Some(user), None);
+
+            for rule in words {
+                if let Some(password) = password_in_rule(rule) {
+                    let is_unexpanded_variable = line.open && password.contains('$');
+                    if !is_unexpanded_variable {
+                        self.add_login(Some(user), Some(password));
+                    }
+                } else if let Some(prefix) = key_prefix_in_rule(rule) {
+                    self.prefixes.push(prefix);
+                }
+            }
+        }
+    }
+
+    /// Adds the values of a setting as passwords of `user`, from the last line to the first. Skips
+    /// lines whose value only the running container knows.
+    fn add_password_setting(&mut self, config: &Config, setting: &str, user: Option<&str>) {
+        for line in config.settings(setting).iter().rev().filter(|line| !line.open) {
+            for password in &line.values {
+                self.add_login(user, Some(password));
+            }
+        }
+    }
+
+    /// Adds a variable or an entry of a Secret. Its value may be a URL, a user name, a password or
+    /// a whole file.
+    pub(super) fn add_value(&mut self, name: &str, value: &str, is_secret: bool) {
+        let words = value.split(|letter: char| letter.is_whitespace() || "\"'".contains(letter));
+        for url in words.filter_map(login_in_url) {
+            self.add_login(url.username.as_deref(), url.password.as_ref().map(Secret::expose));
+        }
+        if is_secret {
+            self.add_config(&Config::of_text(value));
+        }
+
+        // An empty value, a file or a URL is not itself a user name or a password.
+        let trimmed = value.trim();
+        if trimmed.is_empty() || trimmed.contains('\n') || trimmed.contains("://") {
+            return;
+        }
+
+        let upper_name = name.to_ascii_uppercase();
+        if upper_name.ends_with("USER") || upper_name.ends_with("USERNAME") {
+            self.other_users.push(trimmed.to_owned());
+        }
+        if is_secret || holds(name, &[Kind::Password, Kind::Auth]) {
+            // Whether a final newline is part of the password depends on how the start script reads
+            // it, so both forms are tried.
+            for password in [trimmed, value] {
+                let name = name.to_owned();
+                self.candidates.push(PasswordCandidate { name, password: password.into() });
+            }
+        }
+    }
+
+    /// Returns the logins to try, the most likely first.
+    pub(super) fn logins(&self) -> Vec<Credential> {
+        let named_users = self.acl_users.iter().chain(&self.other_users).map(String::as_str);
+        let users = distinct(iter::once(DEFAULT_USER).chain(named_users), MAX_LOGINS);
+
+        let written_together = self.pairs.iter().cloned();
+        let matched_by_name = self.acl_users.iter().flat_map(|user| self.logins_named_after(user));
+        let all_combinations =
+            self.candidates.iter().flat_map(|candidate| candidate.with_each_user(&users));
+        let with_name_as_user = self.candidates.iter().map(PasswordCandidate::with_name_as_user);
+
+        let logins = written_together
+            .chain(matched_by_name)
+            .chain(all_combinations)
+            .chain(with_name_as_user);
+        distinct(logins, MAX_LOGINS)
+    }
+
+    /// Pairs the user with each password whose variable or Secret key contains the user's name.
+    fn logins_named_after(&self, user: &str) -> impl Iterator<Item = Credential> {
+        let lower_user = user.to_lowercase();
+        self.candidates
+            .iter()
+            .filter(move |candidate| candidate.name.to_lowercase().contains(&lower_user))
+            .map(move |candidate| credential(user, &candidate.password))
+    }
+
+    /// Returns the key prefixes to try, the empty one first.
+    pub(super) fn prefixes(&self) -> Vec<&str> {
+        distinct(iter::once("").chain(self.prefixes.iter().map(String::as_str)), MAX_PREFIXES)
+    }
+}
+
+impl PasswordCandidate {
+    fn with_each_user(&self, users: &[&str]) -> impl Iterator<Item = Credential> {
+        users.iter().map(move |user| credential(user, &self.password))
+    }
+
+    /// Takes the user from the name: `app` for a key `app` or `app-password`.
+    fn with_name_as_user(&self) -> Credential {
+        credential(self.name.trim_end_matches("-password"), &self.password)
+    }
+}
+
+fn credential(user: &str, password: &Secret) -> Credential {
+    let username = if user == DEFAULT_USER { None } else { Some(user.to_owned()) };
+    Credential { username, password: Some(password.clone()) }
+}
+
+/// Returns the password that an ACL rule allows: `secret` for `>secret`.
+fn password_in_rule(rule: &str) -> Option<&str> {
+    if rule == NOPASS { Some(NOPASS) } else { rule.strip_prefix('>') }
+}
+
+/// Returns a prefix of keys that an ACL rule allows: `app:` for `~app:*` or `%RW~app:*`.
+fn key_prefix_in_rule(rule: &str) -> Option<String> {
+    let (_permissions, pattern) = rule.split_once('~')?;
+    // The last rule of a selector ends with a parenthesis.
+    let prefix = pattern.trim_end_matches(')').strip_suffix('*')?;
+    Some(prefix.replace(['*', '?'], "x"))
+}
+
+/// If the word is a Redis or Sentinel URL with a login, returns an endpoint with that login.
+fn login_in_url(word: &str) -> Option<Endpoint> {
+    let (scheme, rest) = word.split_once("://")?;
+    let is_redis = products::SCHEMES.iter().any(|known| scheme.contains(known));
+    if !is_redis && !scheme.contains("sentinel") {
+        return None;
+    }
+
+    // Only the login is parsed, because the rest may name several hosts.
+    let (login, _hosts) = rest.rsplit_once('@')?;
+    format!("redis://{login}@host").parse().ok()
+}
+
+/// Returns the first `limit` distinct items.
 pub(super) fn distinct<T: PartialEq>(items: impl IntoIterator<Item = T>, limit: usize) -> Vec<T> {
     let mut kept = Vec::new();
     for item in items {
@@ -41,116 +211,6 @@ pub(super) fn distinct<T: PartialEq>(items: impl IntoIterator<Item = T>, limit: 
         }
     }
     kept
-}
-
-fn credential(user: &str, password: &Secret) -> Credential {
-    ((user != "default").then(|| user.to_owned()), Some(password.clone()))
-}
-
-impl Credentials {
-    /// Adds a login. A user without a password is tried with every password that is found.
-    pub(super) fn add_login(&mut self, user: Option<&str>, password: Option<&str>) {
-        match (user, password) {
-            (user, Some(password)) => {
-                self.pairs.push(credential(user.unwrap_or("default"), &password.into()));
-            }
-            (Some(user), None) => self.acl_users.push(user.to_owned()),
-            (None, None) => self.pairs.push((None, None)),
-        }
-    }
-
-    /// Adds the passwords and ACL rules of a config or ACL file.
-    pub(super) fn add_config(&mut self, config: &Config) {
-        for (user, name) in [(None, "requirepass"), (config.value("masteruser"), "masterauth")] {
-            for password in config
-                .settings(name)
-                .iter()
-                .rev()
-                .filter(|line| !line.open)
-                .flat_map(|line| &line.values)
-            {
-                self.add_login(user, Some(password));
-            }
-        }
-        for line in config.settings("user") {
-            // On a command line one argument may hold the whole rule.
-            let mut words = line.values.iter().flat_map(|value| value.split_whitespace());
-            let Some(user) = words.next() else { continue };
-            self.add_login(Some(user), None);
-            for rule in words {
-                if let Some(password) =
-                    rule.strip_prefix('>').or((rule == NOPASS).then_some(NOPASS))
-                {
-                    if !line.open || !password.contains('$') {
-                        self.add_login(Some(user), Some(password));
-                    }
-                } else if let Some(prefix) = rule
-                    .split_once('~')
-                    .and_then(|(_, pattern)| pattern.trim_end_matches(')').strip_suffix('*'))
-                {
-                    self.prefixes.push(prefix.replace(['*', '?'], "x"));
-                }
-            }
-        }
-    }
-
-    /// Adds a variable or an entry of a Secret: a URL, a user name, a password or a whole file.
-    pub(super) fn add_value(&mut self, name: &str, value: &str, is_secret: bool) {
-        let (upper, trimmed) = (name.to_ascii_uppercase(), value.trim());
-        for word in value.split(|letter: char| letter.is_whitespace() || "\"'".contains(letter)) {
-            if let Some((scheme, rest)) = word.split_once("://")
-                && products::SCHEMES.iter().chain(&["sentinel"]).any(|known| scheme.contains(known))
-                && let Some((login, _)) = rest.rsplit_once('@')
-                && let Ok(url) = format!("redis://{login}@host").parse::<Endpoint>()
-            {
-                self.add_login(url.username.as_deref(), url.password.as_ref().map(Secret::expose));
-            }
-        }
-        if is_secret {
-            self.add_config(&Config::of_text(value));
-        }
-        if trimmed.is_empty() || trimmed.contains('\n') || trimmed.contains("://") {
-            return;
-        }
-        if upper.ends_with("USER") || upper.ends_with("USERNAME") {
-            self.other_users.push(trimmed.to_owned());
-        }
-        if is_secret || holds(name, &[Kind::Password, Kind::Auth]) {
-            // A final newline is part of the password or not, depending on how the start script
-            // reads it.
-            self.values.extend([trimmed, value].map(|password| (name.to_owned(), password.into())));
-        }
-    }
-
-    /// The logins to try, in order.
-    pub(super) fn logins(&self) -> Vec<Credential> {
-        let by_name = self.acl_users.iter().flat_map(|user| {
-            let named = self
-                .values
-                .iter()
-                .filter(move |(name, _)| name.to_lowercase().contains(&user.to_lowercase()));
-            named.map(move |(_, password)| credential(user, password))
-        });
-        let users = distinct(
-            std::iter::once("default")
-                .chain(self.acl_users.iter().chain(&self.other_users).map(String::as_str)),
-            MAX_LOGINS,
-        );
-        let crossed = self
-            .values
-            .iter()
-            .flat_map(|(_, password)| users.iter().map(move |user| credential(user, password)));
-        let by_key = self
-            .values
-            .iter()
-            .map(|(name, password)| credential(name.trim_end_matches("-password"), password));
-        distinct(self.pairs.iter().cloned().chain(by_name).chain(crossed).chain(by_key), MAX_LOGINS)
-    }
-
-    /// The key prefixes to try, the empty one first.
-    pub(super) fn prefixes(&self) -> Vec<&str> {
-        distinct(std::iter::once("").chain(self.prefixes.iter().map(String::as_str)), MAX_PREFIXES)
-    }
 }
 
 #[cfg(test)]

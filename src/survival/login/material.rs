@@ -1,5 +1,5 @@
-//! Gathers what a login may need from the config file, the manifests, the live Secrets and the
-//! container's files.
+//! Gathers the passwords, certificates and renamed commands that a login may need. They come from
+//! the config file, the manifests, the live Secrets and ConfigMaps, and the container's files.
 
 use super::{
     container,
@@ -9,7 +9,7 @@ use crate::{
     base::redact::Redactor,
     config_file::login::ClientConfig,
     manifest::{
-        ManifestSet, Roles, Workload,
+        Container, ManifestSet, ObjectKey, Roles, Workload,
         roles::{Config, ContainerId, Server},
     },
     survival::traffic::{ClientCertificate, Endpoint, Secret, Tls, Verify},
@@ -20,8 +20,11 @@ use serde::de::DeserializeOwned;
 use std::{collections::BTreeMap, env, fs, path::Path};
 
 const MAX_CLIENT_CERTIFICATES: usize = 12;
+/// The line that starts a certificate in a PEM file.
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
+/// The end of the line that starts a private key of any kind in a PEM file.
 const PRIVATE_KEY: &str = "PRIVATE KEY-----";
+/// The Redis settings that name an ACL or TLS file.
 const FILE_SETTINGS: [&str; 7] = [
     "aclfile",
     "tls-ca-cert-file",
@@ -32,100 +35,91 @@ const FILE_SETTINGS: [&str; 7] = [
     "tls-client-key-file",
 ];
 
-/// Name → content.
-type Files = BTreeMap<String, String>;
+/// The files of a container by path, or the entries of a Secret or ConfigMap by key.
+type FileContents = BTreeMap<String, String>;
 
-/// Everything that logins to one server are made from.
+/// The data from which logins to one server are built.
 #[derive(Clone, Default)]
 pub(super) struct Material {
     pub(super) credentials: Credentials,
-    renamed: BTreeMap<String, Secret>,
-    trusted: Vec<String>,
+    /// The new name of each command that `rename-command` changes.
+    renamed_commands: BTreeMap<String, Secret>,
+    /// The certificates, as PEM, that the client trusts.
+    trusted_certificates: Vec<String>,
     client_certificates: Vec<ClientCertificate>,
-    /// The pod makes its own key, and the config file names no CA.
+    /// Whether the server's certificate cannot be verified, because the pod generates its own key
+    /// and the config file names no CA.
     is_unverifiable: bool,
-    /// The container's mount points.
+    /// The mount points of the server's container.
     mounts: Vec<String>,
 }
 
 impl Material {
-    /// Adds an entry of the config file; the error says what cannot be read.
+    /// Adds an entry under `clients:` in the config file. The error says which file or variable
+    /// cannot be read.
     pub(super) fn add_client(
         &mut self,
         client: &ClientConfig,
         redactor: &Redactor,
     ) -> Result<(), String> {
-        let read = |path: &Path| {
-            fs::read_to_string(path)
-                .map_err(|error| format!("{} cannot be read: {error}", path.display()))
-        };
-        let password = match &client.password_env {
-            Some(name) => Some(
-                env::var(name)
-                    .map_err(|_| format!("the environment variable {name} is not set"))?,
-            ),
-            None => client
-                .password_file
-                .as_deref()
-                .map(read)
-                .transpose()?
-                .map(|text| text.trim_end_matches(['\r', '\n']).to_owned()),
-        };
+        let password = read_password(client)?;
         redactor.secret(password.as_deref().unwrap_or_default().as_bytes());
         self.credentials.add_login(client.username.as_deref(), password.as_deref());
-        self.trusted.extend(client.ca_file.as_deref().map(read).transpose()?);
-        if let (Some(chain), Some(key)) = (&client.cert_file, &client.key_file) {
-            self.client_certificates
-                .push(ClientCertificate { chain: read(chain)?.into(), key: read(key)?.into() });
+
+        if let Some(ca_file) = &client.ca_file {
+            self.trusted_certificates.push(read_file(ca_file)?);
+        }
+        if let (Some(cert_file), Some(key_file)) = (&client.cert_file, &client.key_file) {
+            let chain = read_file(cert_file)?.into();
+            let key = read_file(key_file)?.into();
+            self.client_certificates.push(ClientCertificate { chain, key });
         }
         Ok(())
     }
 
-    /// Adds the server's settings, and what its pod, the applications and the other servers are
-    /// given.
+    /// Adds the server's settings, and the variables, arguments and Secrets that the manifests give
+    /// to its pod, to the applications and to the other servers.
     pub(super) fn add_manifests(&mut self, set: &ManifestSet, roles: &Roles, server: &Server) {
         self.credentials.add_login(None, None);
         self.credentials.add_config(&server.config);
         self.add_renames(&server.config);
-        let peers = roles
-            .servers()
-            .map(|peer| &peer.id)
-            .filter(|id| id.workload.namespace == server.id.workload.namespace);
-        let ids = std::iter::once(&server.id)
-            .chain(roles.clients.iter().map(|client| &client.id))
-            .chain(peers);
-        for key in distinct(ids.map(|id| &id.workload), usize::MAX) {
-            for container in
-                set.get(key).and_then(Workload::of).iter().flat_map(Workload::containers)
-            {
-                for variable in set.environment(&container) {
-                    self.credentials.add_value(
-                        &variable.name,
-                        variable.value.as_deref().unwrap_or_default(),
-                        false,
-                    );
-                }
-                for (_, word) in container.items("command").chain(container.items("args")) {
-                    self.credentials.add_value("", word.as_str().unwrap_or_default(), false);
-                }
+
+        for key in related_workloads(roles, server) {
+            let Some(workload) = set.get(key).and_then(Workload::of) else { continue };
+            for container in workload.containers() {
                 let id = ContainerId {
                     workload: key.clone(),
                     pointer: container.pointer.clone(),
                     ..server.id.clone()
                 };
-                for password in set.passwords_of(&id) {
-                    if let (Some((source, name)), Some(value)) = (&password.source, &password.value)
-                    {
-                        self.credentials.add_value(name, value, source.kind == "Secret");
-                    }
-                }
+                self.add_container(set, &container, &id);
                 if id == server.id {
-                    self.mounts.extend(
-                        container
-                            .items("volumeMounts")
-                            .filter_map(|(_, mount)| mount["mountPath"].as_str().map(Into::into)),
-                    );
+                    self.add_mounts(&container);
                 }
+            }
+        }
+    }
+
+    /// Adds the container's variables, its arguments and the passwords that it is given.
+    fn add_container(&mut self, set: &ManifestSet, container: &Container<'_>, id: &ContainerId) {
+        for variable in set.environment(container) {
+            let value = variable.value.as_deref().unwrap_or_default();
+            self.credentials.add_value(&variable.name, value, false);
+        }
+        for (_, word) in container.items("command").chain(container.items("args")) {
+            self.credentials.add_value("", word.as_str().unwrap_or_default(), false);
+        }
+        for password in set.passwords_of(id) {
+            if let (Some((source, name)), Some(value)) = (&password.source, &password.value) {
+                self.credentials.add_value(name, value, source.kind == "Secret");
+            }
+        }
+    }
+
+    fn add_mounts(&mut self, container: &Container<'_>) {
+        for (_, mount) in container.items("volumeMounts") {
+            if let Some(path) = mount["mountPath"].as_str() {
+                self.mounts.push(path.to_owned());
             }
         }
     }
@@ -138,158 +132,238 @@ impl Material {
         config: &Config,
         redactor: &Redactor,
     ) -> Result<(), TargetError> {
-        let in_use: Vec<&str> = config
-            .files
-            .iter()
-            .chain(config.missing.iter().map(|(path, _)| path))
-            .map(String::as_str)
-            .collect();
-        let paths: Vec<&str> = in_use
-            .iter()
-            .copied()
-            .chain(named_files(config))
-            .chain(self.mounts.iter().map(String::as_str))
-            .collect();
-        let mut files = container::files(target, container, &paths).await;
-        let configs: Vec<Config> = files.values().map(|text| Config::of_text(text)).collect();
-        let unread: Vec<&str> = configs
-            .iter()
-            .flat_map(named_files)
-            .filter(|path| !files.contains_key(*path))
-            .collect();
-        if !unread.is_empty() {
-            files.extend(container::files(target, container, &unread).await);
-        }
-        for (path, text) in &files {
-            let config = Config::of_text(text);
-            self.credentials.add_config(&config);
+        let pod_files = self.read_pod_files(target, container, config).await;
+        for (path, text) in &pod_files {
+            let file_config = Config::of_text(text);
+            self.credentials.add_config(&file_config);
             // A password from a file that Redis never reads costs one attempt, but a rename from it
             // would break the command.
-            if in_use.contains(&path.as_str()) {
-                self.add_renames(&config);
+            if config_files(config).any(|used| used == path.as_str()) {
+                self.add_renames(&file_config);
             }
         }
-        let mut stored: Vec<Files> = Vec::new();
-        for secret in list::<v1::Secret>(target, &container.namespace).await? {
-            if secret.type_.as_deref() != Some("kubernetes.io/service-account-token") {
-                let data = secret
-                    .data
-                    .into_iter()
-                    .flatten()
-                    .filter_map(|(key, bytes)| Some((key, String::from_utf8(bytes.0).ok()?)));
-                stored.push(data.chain(secret.string_data.into_iter().flatten()).collect());
-            }
-        }
+
+        let mut stored = read_secrets(target, &container.namespace).await?;
         for (key, value) in stored.iter().flatten() {
             self.credentials.add_value(key, value, true);
         }
-        stored.extend(
-            list::<v1::ConfigMap>(target, &container.namespace)
-                .await?
-                .into_iter()
-                .filter_map(|map| map.data),
-        );
-        self.add_certificates(&stored, &files);
+        let config_maps = list::<v1::ConfigMap>(target, &container.namespace).await?;
+        stored.extend(config_maps.into_iter().filter_map(|config_map| config_map.data));
+
+        self.add_certificates(&stored, &pod_files);
         for certificate in &self.client_certificates {
             redactor.secret(certificate.key.expose().as_bytes());
         }
         Ok(())
     }
 
+    /// Reads the server's config files, the files that they name and the files in its mounts.
+    async fn read_pod_files(
+        &self,
+        target: &dyn Target,
+        container: &ContainerRef,
+        config: &Config,
+    ) -> FileContents {
+        let mut paths: Vec<&str> = config_files(config).collect();
+        paths.extend(named_files(config));
+        paths.extend(self.mounts.iter().map(String::as_str));
+        let mut contents = container::files(target, container, &paths).await;
+
+        // The files in the container may name further ones.
+        let configs: Vec<Config> = contents.values().map(|text| Config::of_text(text)).collect();
+        let mut unread: Vec<&str> = configs.iter().flat_map(named_files).collect();
+        unread.retain(|path| !contents.contains_key(*path));
+        if !unread.is_empty() {
+            contents.extend(container::files(target, container, &unread).await);
+        }
+        contents
+    }
+
     fn add_renames(&mut self, config: &Config) {
         for line in config.settings("rename-command").iter().filter(|line| !line.open) {
             let mut words = line.values.iter().flat_map(|value| value.split_whitespace());
-            self.renamed.extend(words.next().map(|command| {
-                (command.to_ascii_uppercase(), words.next().unwrap_or_default().into())
-            }));
+            let Some(command) = words.next() else { continue };
+            // An empty name disables the command.
+            let new_name = words.next().unwrap_or_default();
+            self.renamed_commands.insert(command.to_ascii_uppercase(), new_name.into());
         }
     }
 
-    fn add_certificates(&mut self, stored: &[Files], in_pod: &Files) {
-        let is_stored =
-            |text: &str| stored.iter().flatten().any(|(_, other)| other.trim() == text.trim());
-        self.is_unverifiable = self.trusted.is_empty()
-            && in_pod.values().any(|text| text.contains(PRIVATE_KEY) && !is_stored(text));
+    /// Trusts every certificate in the Secrets and ConfigMaps (`stored`) and in the pod. Also pairs
+    /// each one with each key from the same source, as a possible client certificate.
+    fn add_certificates(&mut self, stored: &[FileContents], pod_files: &FileContents) {
+        let generates_key =
+            pod_files.values().any(|text| text.contains(PRIVATE_KEY) && !is_stored(text, stored));
+        self.is_unverifiable = self.trusted_certificates.is_empty() && generates_key;
+
         let mut pairs = Vec::new();
-        for files in stored.iter().chain([in_pod]) {
-            for (name, text) in files.iter().filter(|(_, text)| text.contains(CERTIFICATE)) {
-                // A file may hold the key too, and trusted certificates are not treated as secret.
-                let bodies =
-                    text.split(CERTIFICATE).skip(1).filter_map(|rest| rest.split_once("-----"));
-                self.trusted.extend(
-                    bodies.map(|(body, _)| format!("{CERTIFICATE}{body}-----END CERTIFICATE-----")),
-                );
-                for (key_name, key) in files.iter().filter(|(_, text)| text.contains(PRIVATE_KEY)) {
-                    let rank = (
-                        stem(name) != stem(key_name),
-                        !name.contains("client"),
-                        stem(name).ends_with("ca"),
-                    );
-                    pairs.push((
-                        rank,
-                        ClientCertificate { chain: text.as_str().into(), key: key.as_str().into() },
-                    ));
+        for source in stored.iter().chain([pod_files]) {
+            for (name, chain) in source.iter().filter(|(_, text)| text.contains(CERTIFICATE)) {
+                self.trusted_certificates.extend(certificates_in(chain));
+
+                for (key_name, key) in source.iter().filter(|(_, text)| text.contains(PRIVATE_KEY))
+                {
+                    let pair = ClientCertificate {
+                        chain: chain.as_str().into(),
+                        key: key.as_str().into(),
+                    };
+                    pairs.push((CertificateRank::new(name, key_name), pair));
                 }
             }
         }
+
         pairs.sort_by_key(|(rank, _)| *rank);
-        self.client_certificates.extend(pairs.into_iter().map(|(_, certificate)| certificate));
+        self.client_certificates.extend(pairs.into_iter().map(|(_, pair)| pair));
     }
 
-    /// An endpoint without TLS or credentials.
+    /// Returns an endpoint without TLS or credentials.
     pub(super) fn plain(&self, host: &str, port: u16) -> Endpoint {
-        Endpoint { renamed: self.renamed.clone(), ..Endpoint::new(host, port) }
+        Endpoint { renamed: self.renamed_commands.clone(), ..Endpoint::new(host, port) }
     }
 
-    /// Endpoints with TLS: one for each client certificate, then one without.
+    /// Returns endpoints with TLS: one for each client certificate, then one without.
     pub(super) fn over_tls(&self, host: &str, port: u16) -> Vec<Endpoint> {
-        let tls = Tls {
-            authority: distinct(self.trusted.iter().map(String::as_str), usize::MAX).join("\n"),
-            name: None,
+        let trusted = distinct(self.trusted_certificates.iter().map(String::as_str), usize::MAX);
+        let without_certificate = Endpoint {
+            tls: Some(Tls { authority: trusted.join("\n"), name: None }),
+            verify: if self.is_unverifiable { Verify::Nothing } else { Verify::Ca },
+            client_certificate: None,
+            ..self.plain(host, port)
         };
-        let verify = if self.is_unverifiable { Verify::Nothing } else { Verify::Ca };
-        let certificates =
-            distinct(self.client_certificates.iter().cloned().map(Some), MAX_CLIENT_CERTIFICATES)
-                .into_iter()
-                .chain([None]);
-        certificates
-            .map(|client_certificate| Endpoint {
-                tls: Some(tls.clone()),
-                verify,
-                client_certificate,
-                ..self.plain(host, port)
-            })
-            .collect()
+
+        let mut endpoints = Vec::new();
+        for certificate in distinct(&self.client_certificates, MAX_CLIENT_CERTIFICATES) {
+            let client_certificate = Some(certificate.clone());
+            endpoints.push(Endpoint { client_certificate, ..without_certificate.clone() });
+        }
+        endpoints.push(without_certificate);
+        endpoints
     }
 }
 
-/// The ACL, TLS and included files that a configuration names.
+/// Orders pairs of a certificate and a key by their file names. The pair that is most likely a
+/// working client certificate sorts first. Earlier fields weigh more.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct CertificateRank {
+    names_differ: bool,
+    is_not_for_client: bool,
+    is_ca: bool,
+}
+
+impl CertificateRank {
+    fn new(certificate_name: &str, key_name: &str) -> Self {
+        Self {
+            names_differ: stem(certificate_name) != stem(key_name),
+            is_not_for_client: !certificate_name.contains("client"),
+            is_ca: stem(certificate_name).ends_with("ca"),
+        }
+    }
+}
+
+/// Returns the part that the file names of a certificate and its key share: `client` for
+/// `client.crt` and `client-key.pem`.
+fn stem(mut name: &str) -> &str {
+    for suffix in ["pem", "crt", "cert", "key"] {
+        name = name.trim_end_matches(suffix).trim_end_matches(['.', '-', '_']);
+    }
+    name
+}
+
+/// Cuts the certificates out of a PEM file. The file may hold the key too, which must be left out
+/// because trusted certificates are not treated as secret.
+fn certificates_in(pem: &str) -> Vec<String> {
+    let mut certificates = Vec::new();
+    for section in pem.split(CERTIFICATE).skip(1) {
+        if let Some((body, _)) = section.split_once("-----") {
+            certificates.push(format!("{CERTIFICATE}{body}-----END CERTIFICATE-----"));
+        }
+    }
+    certificates
+}
+
+/// Whether a Secret or ConfigMap has an entry with this text.
+fn is_stored(text: &str, stored: &[FileContents]) -> bool {
+    stored.iter().flatten().any(|(_, entry)| entry.trim() == text.trim())
+}
+
+/// Reads the password that the config file names. A variable takes precedence over a file.
+fn read_password(client: &ClientConfig) -> Result<Option<String>, String> {
+    if let Some(name) = &client.password_env {
+        let password =
+            env::var(name).map_err(|_| format!("the environment variable {name} is not set"))?;
+        return Ok(Some(password));
+    }
+
+    let Some(path) = &client.password_file else { return Ok(None) };
+    Ok(Some(read_file(path)?.trim_end_matches(['\r', '\n']).to_owned()))
+}
+
+fn read_file(path: &Path) -> Result<String, String> {
+    fs::read_to_string(path).map_err(|error| format!("{} cannot be read: {error}", path.display()))
+}
+
+/// Returns the workloads that may be given the server's password: its own, those of the
+/// applications, and those of the other servers in its namespace.
+fn related_workloads<'r>(roles: &'r Roles, server: &'r Server) -> Vec<&'r ObjectKey> {
+    let own = &server.id.workload;
+    let servers = roles.servers().map(|peer| &peer.id.workload);
+
+    let mut workloads = vec![own];
+    workloads.extend(roles.clients.iter().map(|client| &client.id.workload));
+    workloads.extend(servers.filter(|workload| workload.namespace == own.namespace));
+    distinct(workloads, usize::MAX)
+}
+
+/// Returns the config files that Redis reads, including those that the manifests do not hold.
+fn config_files(config: &Config) -> impl Iterator<Item = &str> {
+    config.files.iter().map(String::as_str).chain(missing_files(config))
+}
+
+/// Returns the ACL, TLS and included files that a configuration names.
 fn named_files(config: &Config) -> impl Iterator<Item = &str> {
-    FILE_SETTINGS
-        .iter()
-        .filter_map(|name| config.value(name))
-        .chain(config.missing.iter().map(|(path, _)| path.as_str()))
+    FILE_SETTINGS.iter().filter_map(|name| config.value(name)).chain(missing_files(config))
 }
 
-/// What the file names of a certificate and its key share: `client` for `client.crt` and
-/// `client-key.pem`.
-fn stem(name: &str) -> &str {
-    ["pem", "crt", "cert", "key"]
-        .iter()
-        .fold(name, |name, end| name.trim_end_matches(end).trim_end_matches(['.', '-', '_']))
+fn missing_files(config: &Config) -> impl Iterator<Item = &str> {
+    config.missing.iter().map(|(path, _)| path.as_str())
 }
 
+/// Returns the text entries of each Secret in the namespace, except for service account tokens.
+async fn read_secrets(
+    target: &dyn Target,
+    namespace: &str,
+) -> Result<Vec<FileContents>, TargetError> {
+    let mut secrets = list::<v1::Secret>(target, namespace).await?;
+    secrets.retain(|secret| secret.type_.as_deref() != Some("kubernetes.io/service-account-token"));
+    Ok(secrets.into_iter().map(text_entries).collect())
+}
+
+fn text_entries(secret: v1::Secret) -> FileContents {
+    let mut entries = FileContents::new();
+    for (key, bytes) in secret.data.unwrap_or_default() {
+        if let Ok(text) = String::from_utf8(bytes.0) {
+            entries.insert(key, text);
+        }
+    }
+    entries.extend(secret.string_data.unwrap_or_default());
+    entries
+}
+
+/// Lists and parses the namespace's objects of one kind.
 async fn list<T: k8s_openapi::Resource + DeserializeOwned>(
     target: &dyn Target,
     namespace: &str,
 ) -> Result<Vec<T>, TargetError> {
     let objects = target.list(T::KIND, Some(namespace)).await?;
-    // A malformed object offers no login. The parser's error is left out because it may quote a
-    // secret.
-    let read = |object| {
-        serde_json::from_value(object)
-            .inspect_err(|_| tracing::debug!(kind = T::KIND, "a malformed object"))
-            .ok()
-    };
-    Ok(objects.into_iter().filter_map(read).collect())
+
+    let mut parsed = Vec::new();
+    for object in objects {
+        match serde_json::from_value(object) {
+            Ok(object) => parsed.push(object),
+            // A malformed object offers no login. The parser's error is left out because it may
+            // quote a secret.
+            Err(_) => tracing::debug!(kind = T::KIND, "a malformed object"),
+        }
+    }
+    Ok(parsed)
 }

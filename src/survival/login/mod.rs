@@ -1,5 +1,9 @@
 //! Finds how a client logs in to a Redis or Sentinel: port, TLS, user, password and renamed
 //! commands.
+//!
+//! The manifests often do not state the login outright. So [`Access`] collects candidates from the
+//! config file, the manifests, the Secrets and the container, tries them against a running pod, and
+//! remembers the one that works.
 
 mod container;
 mod credentials;
@@ -15,7 +19,7 @@ use crate::{
     targets::{ContainerRef, Target},
 };
 use container::listening_port;
-use credentials::{Credentials, NOPASS};
+use credentials::{Credential, Credentials, NOPASS};
 use k8s_openapi::api::core::v1::Pod;
 use material::Material;
 use probe::{Failed, Granted};
@@ -33,13 +37,13 @@ const CONFIRM_AFTER: Duration = Duration::from_secs(2);
 /// The result of one attempt to log in.
 #[derive(Debug)]
 pub(crate) enum Login {
-    /// The login, at the pod's IP.
+    /// The login works. The endpoint has the pod's IP address.
     Ready(Box<Endpoint>),
-    /// Why it has not worked so far.
+    /// The login has not worked so far, for this reason.
     NotYet(String),
     /// Redis is in protected mode and serves no other pod.
     Protected,
-    /// Final: what was tried, where, and the remedy.
+    /// The refusal is final. The message says what was tried, where, and how to fix it.
     Refused(String),
 }
 
@@ -48,14 +52,53 @@ pub(crate) struct Access {
     server: Server,
     is_sentinel: bool,
     redactor: Redactor,
-    /// What is known before a pod runs, or why the config file's login cannot be read.
+    /// The data that is known before a pod runs, or why the config file's login cannot be read.
     material: Result<Material, String>,
+    /// The first login that worked at any pod.
     granted: OnceCell<Granted>,
-    /// The login from before the manifests changed, and the pods that still have it: uid → restarts
-    /// so far.
-    earlier: RefCell<Option<(Granted, BTreeMap<String, i32>)>>,
-    /// Pod name → since when it has refused every attempt.
-    refusing: RefCell<BTreeMap<String, Instant>>,
+    earlier: RefCell<Option<EarlierLogin>>,
+    /// By pod name, the time since which the pod has refused every attempt.
+    refusing_since: RefCell<BTreeMap<String, Instant>>,
+}
+
+/// The login from before the manifests changed.
+struct EarlierLogin {
+    granted: Granted,
+    /// The UIDs of the pods that still accept this login, each with its restart count at the time.
+    pods: BTreeMap<String, i32>,
+}
+
+/// The port on which a server accepts clients.
+struct ClientPort {
+    number: u16,
+    /// Whether the manifests say that the port uses TLS.
+    expects_tls: bool,
+}
+
+/// The part of a login that a server refuses.
+#[derive(Clone, Copy, PartialEq)]
+enum RefusalCause {
+    Tls,
+    Credentials,
+}
+
+impl RefusalCause {
+    /// Returns the Redis settings that may be responsible. A message points at the first one that
+    /// is set.
+    fn redis_settings(self) -> &'static [&'static str] {
+        match self {
+            Self::Tls => &["tls-port"],
+            Self::Credentials => &["aclfile", "user", "requirepass"],
+        }
+    }
+
+    /// Returns the keys of the config file with which the user can fix the login.
+    fn config_keys(self) -> &'static str {
+        match self {
+            Self::Tls => "`ca-file`, `cert-file` and `key-file`",
+            Self::Credentials => "`username` and `password-env` or `password-file`",
+        }
+    }
 }
 
 impl Access {
@@ -68,13 +111,15 @@ impl Access {
         config: &Config,
         redactor: &Redactor,
     ) -> Self {
-        let (mut material, key) = (Material::default(), &server.id.workload);
-        let mut clients = config
+        let workload = &server.id.workload;
+        let mut material = Material::default();
+        let configured = config
             .clients
             .iter()
-            .filter(|client| client.is_for(&key.kind, &key.namespace, &key.name));
-        let configured = clients.try_for_each(|client| material.add_client(client, redactor));
+            .filter(|client| client.is_for(&workload.kind, &workload.namespace, &workload.name))
+            .try_for_each(|client| material.add_client(client, redactor));
         material.add_manifests(set, roles, server);
+
         Self {
             server: server.clone(),
             is_sentinel,
@@ -82,97 +127,117 @@ impl Access {
             material: configured.map(|()| material),
             granted: OnceCell::new(),
             earlier: RefCell::default(),
-            refusing: RefCell::default(),
+            refusing_since: RefCell::default(),
         }
     }
 
-    /// Keeps the login of the earlier manifests for pods that have not been replaced yet.
-    pub(crate) fn succeed(&self, earlier: &Self) {
-        let last = earlier.granted.get().cloned().or_else(|| Some(earlier.earlier.take()?.0));
-        self.earlier.replace(last.map(|granted| (granted, BTreeMap::new())));
+    /// Keeps the login of the previous manifests for pods that have not been replaced yet.
+    pub(crate) fn succeed(&self, previous: &Self) {
+        let last_granted = match previous.granted.get() {
+            Some(granted) => Some(granted.clone()),
+            None => previous.earlier.take().map(|earlier| earlier.granted),
+        };
+        let earlier = last_granted.map(|granted| EarlierLogin { granted, pods: BTreeMap::new() });
+        self.earlier.replace(earlier);
     }
 
-    /// The login that worked for the pod with this uid; its host is arbitrary.
+    /// Returns the login that worked for the pod with this UID, or else the login of the previous
+    /// manifests. The endpoint's host is arbitrary.
     pub(crate) fn known(&self, uid: &str) -> Option<Endpoint> {
-        self.confirmed(uid).or_else(|| Some(self.earlier.borrow().as_ref()?.0.endpoint.clone()))
+        self.confirmed_endpoint(uid).or_else(|| self.earlier_endpoint())
     }
 
-    fn confirmed(&self, uid: &str) -> Option<Endpoint> {
-        let earlier = self.earlier.borrow();
-        let earlier =
-            earlier.as_ref().filter(|(_, uids)| uids.contains_key(uid)).map(|(granted, _)| granted);
-        earlier.or(self.granted.get()).map(|granted| granted.endpoint.clone())
-    }
-
-    /// What keys must start with; empty unless an ACL key pattern restricts the user.
-    pub(crate) fn key_prefix(&self) -> String {
-        let earlier = self.earlier.borrow();
-        self.granted
-            .get()
-            .or(earlier.as_ref().map(|(granted, _)| granted))
-            .map(|granted| granted.prefix.clone())
-            .unwrap_or_default()
-    }
-
-    /// Tries the earlier login. It counts for this pod alone, because the next one may have a new
-    /// password.
-    async fn try_earlier(
-        &self,
-        client: &Client,
-        uid: &str,
-        restarts: i32,
-        host: &str,
-    ) -> Result<Option<Endpoint>, TrafficError> {
-        let earlier = self
-            .earlier
-            .borrow()
-            .as_ref()
-            .map(|(granted, _)| granted.endpoint.at(host, granted.endpoint.port));
-        let Some(endpoint) = earlier else { return Ok(None) };
-        if !client.command_within(&endpoint, &["PING"], Limits::default()).await?.is_pong() {
-            return Ok(None);
+    /// Returns the earlier login if this pod has accepted it, or else the current login.
+    fn confirmed_endpoint(&self, uid: &str) -> Option<Endpoint> {
+        if let Some(earlier) = self.earlier.borrow().as_ref()
+            && earlier.pods.contains_key(uid)
+        {
+            return Some(earlier.granted.endpoint.clone());
         }
-        self.earlier
-            .borrow_mut()
-            .iter_mut()
-            .for_each(|(_, uids)| _ = uids.insert(uid.to_owned(), restarts));
-        Ok(Some(endpoint))
+        self.granted.get().map(|granted| granted.endpoint.clone())
     }
 
-    /// Makes one attempt at a running pod. Once a login has worked at any pod, returns it without
-    /// I/O.
+    fn earlier_endpoint(&self) -> Option<Endpoint> {
+        self.earlier.borrow().as_ref().map(|earlier| earlier.granted.endpoint.clone())
+    }
+
+    /// Returns the prefix that keys must have. It is empty unless an ACL key pattern restricts the
+    /// user.
+    pub(crate) fn key_prefix(&self) -> String {
+        if let Some(granted) = self.granted.get() {
+            return granted.prefix.clone();
+        }
+        let earlier = self.earlier.borrow();
+        earlier.as_ref().map(|earlier| earlier.granted.prefix.clone()).unwrap_or_default()
+    }
+
+    /// Makes one attempt to log in to a running pod. Once a login has worked at any pod, returns it
+    /// without I/O.
     pub(crate) async fn login(
         &self,
         target: &dyn Target,
         client: &Client,
         pod: &Pod,
     ) -> Result<Login, TrafficError> {
-        let (Some(name), Some(host)) =
-            (&pod.metadata.name, pod.status.as_ref().and_then(|status| status.pod_ip.as_deref()))
-        else {
+        let pod_ip = pod.status.as_ref().and_then(|status| status.pod_ip.as_deref());
+        let (Some(pod_name), Some(host)) = (&pod.metadata.name, pod_ip) else {
             return Ok(Login::NotYet("the pod has no IP address".into()));
         };
-        let ready = |granted: &Granted| {
-            Ok(Login::Ready(Box::new(granted.endpoint.at(host, granted.endpoint.port))))
-        };
+
         let uid = pod.metadata.uid.as_deref().unwrap_or_default();
-        // A container that restarts reads its password again.
-        let containers =
-            pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten());
-        let restarts: i32 = containers
-            .filter(|container| container.name == self.server.id.name)
-            .map(|container| container.restart_count)
-            .sum();
-        self.earlier
-            .borrow_mut()
-            .iter_mut()
-            .for_each(|(_, uids)| uids.retain(|other, then| other != uid || *then == restarts));
-        if let Some(known) = self.confirmed(uid) {
-            return Ok(Login::Ready(Box::new(known.at(host, known.port))));
+        let restarts = restart_count(pod, &self.server.id.name);
+        self.forget_if_restarted(uid, restarts);
+
+        if let Some(endpoint) = self.confirmed_endpoint(uid) {
+            return Ok(ready_at(host, &endpoint));
         }
-        if let Some(earlier) = self.try_earlier(client, uid, restarts, host).await? {
-            return Ok(Login::Ready(Box::new(earlier)));
+        if let Some(endpoint) = self.try_earlier_login(client, uid, restarts, host).await? {
+            return Ok(Login::Ready(Box::new(endpoint)));
         }
+        self.discover_login(target, client, pod_name, host).await
+    }
+
+    /// Forgets that the pod accepts the earlier login if its container has restarted since. A
+    /// container that restarts reads its password again.
+    fn forget_if_restarted(&self, uid: &str, restarts: i32) {
+        if let Some(earlier) = self.earlier.borrow_mut().as_mut()
+            && earlier.pods.get(uid) != Some(&restarts)
+        {
+            earlier.pods.remove(uid);
+        }
+    }
+
+    /// Tries the earlier login. A success counts for this pod alone, because the next pod may have
+    /// a new password.
+    async fn try_earlier_login(
+        &self,
+        client: &Client,
+        uid: &str,
+        restarts: i32,
+        host: &str,
+    ) -> Result<Option<Endpoint>, TrafficError> {
+        let Some(endpoint) = self.earlier_endpoint() else { return Ok(None) };
+        let endpoint = endpoint.at(host, endpoint.port);
+
+        let reply = client.command_within(&endpoint, &["PING"], Limits::default()).await?;
+        if !reply.is_pong() {
+            return Ok(None);
+        }
+
+        if let Some(earlier) = self.earlier.borrow_mut().as_mut() {
+            earlier.pods.insert(uid.to_owned(), restarts);
+        }
+        Ok(Some(endpoint))
+    }
+
+    /// Searches for a login that works at this pod, and records the result.
+    async fn discover_login(
+        &self,
+        target: &dyn Target,
+        client: &Client,
+        pod_name: &str,
+        host: &str,
+    ) -> Result<Login, TrafficError> {
         let material = match &self.material {
             Ok(material) => material.clone(),
             Err(why) => {
@@ -181,55 +246,73 @@ impl Access {
                 )));
             }
         };
-        let (id, started) = (&self.server.id, Instant::now());
         let container = ContainerRef {
-            namespace: id.workload.namespace.clone(),
-            pod: name.clone(),
-            container: id.name.clone(),
+            namespace: self.server.id.workload.namespace.clone(),
+            pod: pod_name.to_owned(),
+            container: self.server.id.name.clone(),
         };
-        let (why, settings, keys): (_, &[&str], _) =
-            match self.attempt(target, client, &container, host, material).await {
-                Ok(granted) => return ready(self.granted.get_or_init(|| granted)),
-                Err(Failed::Broken(error)) => return Err(error),
-                Err(Failed::Protected) => return Ok(Login::Protected),
-                Err(Failed::NotYet(why)) => {
-                    self.refusing.borrow_mut().remove(name);
-                    return Ok(Login::NotYet(self.redactor.text(&why)));
-                }
-                Err(Failed::Transport(why)) => {
-                    (why, &["tls-port"], "`ca-file`, `cert-file` and `key-file`")
-                }
-                Err(Failed::Rejected(why)) => (
-                    why,
-                    &["aclfile", "user", "requirepass"],
-                    "`username` and `password-env` or `password-file`",
-                ),
-            };
-        let since = *self.refusing.borrow_mut().entry(name.clone()).or_insert_with(Instant::now);
-        let why = self.redactor.text(&why);
-        if started < since + CONFIRM_AFTER {
-            return Ok(Login::NotYet(why));
+
+        let started = Instant::now();
+        match self.try_candidates(target, client, &container, host, material).await {
+            Ok(granted) => Ok(ready_at(host, &self.granted.get_or_init(|| granted).endpoint)),
+            Err(Failed::Broken(error)) => Err(error),
+            Err(Failed::Protected) => Ok(Login::Protected),
+            Err(Failed::NotYet(why)) => {
+                self.refusing_since.borrow_mut().remove(pod_name);
+                Ok(Login::NotYet(self.redactor.text(&why)))
+            }
+            Err(Failed::Transport(why)) => {
+                Ok(self.record_refusal(pod_name, started, RefusalCause::Tls, &why))
+            }
+            Err(Failed::Rejected(why)) => {
+                Ok(self.record_refusal(pod_name, started, RefusalCause::Credentials, &why))
+            }
         }
-        let place = settings
-            .iter()
-            .find_map(|name| self.server.config.setting(name))
-            .map_or(&id.place, |setting| &setting.place);
-        let server = if self.is_sentinel { "Sentinel" } else { "Redis" };
-        let computed =
-            self.server.config.unknown("requirepass").filter(|_| settings.contains(&"requirepass"));
-        let problem = computed.map_or_else(
-            || format!("the client cannot log in to {server}: {why} ({place})"),
-            |unknown| {
-                format!(
-                    "{server} asks for a password that its start decides on: {} ({})",
-                    unknown.why, unknown.place
-                )
-            },
-        );
-        Ok(Login::Refused(format!("{problem}; set {keys} under `clients:` in the config file")))
     }
 
-    async fn attempt(
+    /// Records that the pod refused the attempt that began at `started`. The refusal is final only
+    /// after [`CONFIRM_AFTER`].
+    fn record_refusal(
+        &self,
+        pod_name: &str,
+        started: Instant,
+        cause: RefusalCause,
+        why: &str,
+    ) -> Login {
+        let mut refusing_since = self.refusing_since.borrow_mut();
+        let first_refusal = *refusing_since.entry(pod_name.to_owned()).or_insert_with(Instant::now);
+
+        let why = self.redactor.text(why);
+        if started < first_refusal + CONFIRM_AFTER {
+            return Login::NotYet(why);
+        }
+
+        let problem = self.describe_refusal(cause, &why);
+        let keys = cause.config_keys();
+        Login::Refused(format!("{problem}; set {keys} under `clients:` in the config file"))
+    }
+
+    /// Says why the login fails, with the location of the responsible setting.
+    fn describe_refusal(&self, cause: RefusalCause, why: &str) -> String {
+        let config = &self.server.config;
+        let server = if self.is_sentinel { "Sentinel" } else { "Redis" };
+
+        if cause == RefusalCause::Credentials
+            && let Some(unknown) = config.unknown("requirepass")
+        {
+            return format!(
+                "{server} asks for a password that its start decides on: {} ({})",
+                unknown.why, unknown.place
+            );
+        }
+
+        let setting = cause.redis_settings().iter().find_map(|name| config.setting(name));
+        let place = setting.map_or(&self.server.id.place, |setting| &setting.place);
+        format!("the client cannot log in to {server}: {why} ({place})")
+    }
+
+    /// Finds the port, then the transport, and then the user and password.
+    async fn try_candidates(
         &self,
         target: &dyn Target,
         client: &Client,
@@ -237,116 +320,149 @@ impl Access {
         host: &str,
         mut material: Material,
     ) -> Result<Granted, Failed> {
-        let (port, expects_tls) = self.port(target, container).await;
-        let plain = material.plain(host, port);
+        let port = self.find_port(target, container).await;
+
         // Plain text comes first only where it is expected: a TLS server logs an error for it.
-        let is_plain = !expects_tls
-            && match probe::reach(client, &plain).await {
-                Ok(()) => true,
-                Err(Failed::Transport(_)) => false,
-                Err(failed) => return Err(failed),
-            };
+        let is_plain = !port.expects_tls
+            && accepts_transport(client, &material.plain(host, port.number)).await?;
+
         material
             .add_live(target, container, &self.server.config, &self.redactor)
             .await
             .map_err(TrafficError::from)?;
+
         let endpoint = if is_plain {
-            material.plain(host, port)
+            material.plain(host, port.number)
         } else {
-            transport(client, &material, host, port).await?
+            find_transport(client, &material, host, port.number).await?
         };
         self.best_login(client, &endpoint, &material.credentials).await
     }
 
-    /// The port for clients, and whether the manifests say that it speaks TLS. An entry point or a
-    /// script may choose another port.
-    async fn port(&self, target: &dyn Target, container: &ContainerRef) -> (u16, bool) {
-        let (port, tls) = self.server.entrance();
-        let setting = if tls.is_some() { "tls-port" } else { "port" };
-        let is_certain = port != 0
-            && self.server.config.setting(setting).is_some()
-            && self.server.config.unknown(setting).is_none();
-        let in_title = if is_certain {
-            None
-        } else {
-            listening_port(target, container, self.is_sentinel).await
-        };
-        // The title shows the plain port of a server that has both.
-        match in_title.filter(|found| *found != port && *found != self.server.port) {
-            Some(found) => (found, false),
-            None => (port, tls.is_some()),
+    /// Returns the port for clients. An entry point or a script may choose another port than the
+    /// manifests suggest, so an uncertain port is checked against the process title.
+    async fn find_port(&self, target: &dyn Target, container: &ContainerRef) -> ClientPort {
+        let (number, tls) = self.server.entrance();
+        let declared = ClientPort { number, expects_tls: tls.is_some() };
+
+        let setting = if declared.expects_tls { "tls-port" } else { "port" };
+        let config = &self.server.config;
+        let is_certain =
+            number != 0 && config.setting(setting).is_some() && config.unknown(setting).is_none();
+        if is_certain {
+            return declared;
+        }
+
+        match listening_port(target, container, self.is_sentinel).await {
+            // If a server has both ports, its title shows the plain one.
+            Some(in_title) if in_title != number && in_title != self.server.port => {
+                ClientPort { number: in_title, expects_tls: false }
+            }
+            _ => declared,
         }
     }
 
-    /// The first login with all rights, or else the one with the most.
+    /// Returns the first login with all permissions, or else the one with the most.
     async fn best_login(
         &self,
         client: &Client,
         endpoint: &Endpoint,
         credentials: &Credentials,
     ) -> Result<Granted, Failed> {
-        let (logins, prefixes) = (credentials.logins(), credentials.prefixes());
-        for password in logins
-            .iter()
-            .filter_map(|(_, password)| password.as_ref())
-            .filter(|password| password.expose() != NOPASS)
-        {
-            self.redactor.secret(password.expose().as_bytes());
-        }
-        let (mut limited, mut rejections) = (Vec::new(), Vec::new());
-        for (username, password) in logins {
-            match probe::log_in(
-                client,
-                Endpoint { username, password, ..endpoint.clone() },
-                &prefixes,
-                self.is_sentinel,
-            )
-            .await
+        let logins = credentials.logins();
+        let prefixes = credentials.prefixes();
+        for login in &logins {
+            if let Some(password) = &login.password
+                && password.expose() != NOPASS
             {
-                Ok(granted) if !granted.forbidden.contains(&true) => return Ok(granted),
-                Ok(granted) => limited.push(granted),
-                // Redis closes the connection if a password is too long.
-                Err(Failed::Rejected(why) | Failed::Transport(why)) => rejections.push(why),
-                Err(failed) => return Err(failed),
+                self.redactor.secret(password.expose().as_bytes());
             }
         }
-        limited.into_iter().min_by(|one, other| one.forbidden.cmp(&other.forbidden)).ok_or_else(
-            || {
-                // The login that came furthest explains most.
-                let furthest = rejections.iter().min_by_key(|why| {
-                    (
-                        !why.starts_with("NOPERM"),
-                        why.starts_with("NOAUTH"),
-                        why.starts_with("WRONGPASS"),
-                    )
-                });
-                let (count, answer) = (rejections.len(), furthest.map_or("", String::as_str));
-                Failed::Rejected(format!(
-                    "no user and password from the config file, the manifests or the Secrets \
-                     works ({count} tried): {answer}"
-                ))
-            },
-        )
+
+        let mut restricted = Vec::new();
+        let mut rejections = Vec::new();
+        for Credential { username, password } in logins {
+            let candidate = Endpoint { username, password, ..endpoint.clone() };
+            match probe::log_in(client, candidate, &prefixes, self.is_sentinel).await {
+                Ok(granted) if granted.forbidden.contains(&true) => restricted.push(granted),
+                Ok(granted) => return Ok(granted),
+                // Redis closes the connection if a password is too long.
+                Err(Failed::Rejected(why) | Failed::Transport(why)) => rejections.push(why),
+                Err(failure) => return Err(failure),
+            }
+        }
+
+        let least_restricted = restricted.into_iter().min_by(|a, b| a.forbidden.cmp(&b.forbidden));
+        least_restricted.ok_or_else(|| Failed::Rejected(describe_rejections(&rejections)))
     }
 }
 
-/// The first way to connect that the server accepts: TLS with each client certificate, TLS without
-/// one, or plain text after all.
-async fn transport(
+/// Returns this login, addressed to the pod at `host`.
+fn ready_at(host: &str, endpoint: &Endpoint) -> Login {
+    Login::Ready(Box::new(endpoint.at(host, endpoint.port)))
+}
+
+fn restart_count(pod: &Pod, container: &str) -> i32 {
+    let Some(pod_status) = &pod.status else { return 0 };
+    let statuses = pod_status.container_statuses.iter().flatten();
+    statuses.filter(|status| status.name == container).map(|status| status.restart_count).sum()
+}
+
+/// Whether the server answers in RESP over this endpoint's transport.
+async fn accepts_transport(client: &Client, endpoint: &Endpoint) -> Result<bool, Failed> {
+    match probe::reach(client, endpoint).await {
+        Ok(()) => Ok(true),
+        Err(Failed::Transport(_)) => Ok(false),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns the first way to connect that the server accepts: TLS with each client certificate, TLS
+/// without one, or plain text after all.
+async fn find_transport(
     client: &Client,
     material: &Material,
     host: &str,
     port: u16,
 ) -> Result<Endpoint, Failed> {
+    let mut endpoints = material.over_tls(host, port);
+    endpoints.push(material.plain(host, port));
+
     let mut first_error = None;
-    for endpoint in material.over_tls(host, port).into_iter().chain([material.plain(host, port)]) {
+    for endpoint in endpoints {
         match probe::reach(client, &endpoint).await {
+            Ok(()) => return Ok(endpoint),
             Err(Failed::Transport(why)) => first_error = first_error.or(Some(why)),
-            other => return other.map(|()| endpoint),
+            Err(failure) => return Err(failure),
         }
     }
+
     let why = first_error.unwrap_or_default();
     Err(Failed::Transport(format!(
         "TLS fails with the certificates from the config file, the Secrets and the pod: {why}"
     )))
+}
+
+/// Says that no login works. Quotes the error of the login that got furthest, which explains most.
+fn describe_rejections(rejections: &[String]) -> String {
+    let count = rejections.len();
+    let furthest = rejections.iter().min_by_key(|error| rejection_rank(error));
+    let answer = furthest.map_or("", String::as_str);
+    format!(
+        "no user and password from the config file, the manifests or the Secrets works \
+         ({count} tried): {answer}"
+    )
+}
+
+/// The lower the rank, the further the login got before this error.
+fn rejection_rank(error: &str) -> u8 {
+    if error.starts_with("NOPERM") {
+        0
+    } else if error.starts_with("WRONGPASS") {
+        2
+    } else if error.starts_with("NOAUTH") {
+        3
+    } else {
+        1
+    }
 }

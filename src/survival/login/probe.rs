@@ -1,21 +1,28 @@
 //! Tries one connection or login and classifies the result. It changes no data.
 
-use crate::survival::traffic::{Answer, Client, Endpoint, Limits, Reply, TrafficError};
+use crate::survival::traffic::{
+    Answer, Client, Endpoint, Limits, Reply, TrafficError, was_not_sent,
+};
 
 const LIMITS: Limits = Limits { connect_ms: 1500, answer_ms: 2000 };
 
-/// Why a probe failed.
+/// The commands that inspect a Redis, the most important first. A login works without them.
+const REDIS_INSPECTION: &[&[&str]] = &[&["INFO", "server"], &["CONFIG", "GET", "dir"], &["ROLE"]];
+/// The same for a Sentinel.
+const SENTINEL_INSPECTION: &[&[&str]] = &[&["SENTINEL", "MASTERS"], &["INFO", "server"]];
+
+/// Why a connection or a login failed.
 pub(super) enum Failed {
     /// Waiting may help.
     NotYet(String),
     /// Redis is in protected mode.
     Protected,
-    /// The server takes the connection but speaks no RESP on it: TLS is missing, unwanted or
+    /// The server accepts the connection but does not answer in RESP: TLS is missing, unwanted or
     /// refused.
     Transport(String),
     /// The credentials are wrong, or allow too little.
     Rejected(String),
-    /// The agent or the target failed.
+    /// The agent in the client pod or the target failed.
     Broken(TrafficError),
 }
 
@@ -29,73 +36,77 @@ impl From<TrafficError> for Failed {
 #[derive(Clone)]
 pub(super) struct Granted {
     pub(super) endpoint: Endpoint,
+    /// The prefix of keys that this user may read and write.
     pub(super) prefix: String,
-    /// Which of the commands that inspect the server are forbidden to this user, the most important
-    /// first.
+    /// For each command that inspects the server, whether it is forbidden to this user. The most
+    /// important command is first, so the better of two logins compares as less.
     pub(super) forbidden: Vec<bool>,
 }
 
-/// `Ok` if the user may run the command. Redis checks that before it answers READONLY, MOVED,
-/// CLUSTERDOWN or OOM.
-fn permitted(reply: &Reply) -> Result<(), Failed> {
-    let (Answer::Refused(text) | Answer::Unknown(text)) = &reply.answer else { return Ok(()) };
-    let has = |words: &[&str]| words.iter().any(|word| text.contains(word));
-    let failed = match text.split(' ').next().unwrap_or_default() {
-        "DENIED" => return Err(Failed::Protected),
-        "READONLY" | "MOVED" | "ASK" | "TRYAGAIN" | "CLUSTERDOWN" | "MASTERDOWN" | "NOREPLICAS"
-        | "MISCONF" | "OOM" => return Ok(()),
-        "LOADING" | "BUSY" => Failed::NotYet,
-        _ if has(&["max number of clients", "no answer within"]) => Failed::NotYet,
-        "NOAUTH" | "WRONGPASS" | "NOPERM" | "ERR" => Failed::Rejected,
-        _ if crate::survival::traffic::was_not_sent(text) && !has(&["TLS", "certificate"]) => {
-            Failed::NotYet
-        }
-        _ => Failed::Transport,
-    };
-    Err(failed(text.clone()))
-}
-
-/// `Ok` if the server answers in RESP, even if only to ask for a password.
+/// Succeeds if the server answers in RESP, even if only to ask for a password.
 pub(super) async fn reach(client: &Client, endpoint: &Endpoint) -> Result<(), Failed> {
-    match permitted(&client.command_within(endpoint, &["PING"], LIMITS).await?) {
+    let reply = client.command_within(endpoint, &["PING"], LIMITS).await?;
+    match check_permitted(&reply) {
         Err(Failed::Rejected(_)) => Ok(()),
         other => other,
     }
 }
 
-/// Checks that the login may write and read keys with one of the prefixes, or may ask a Sentinel
-/// for a master.
+/// Checks that the login may write and read keys with one of the prefixes. For a Sentinel, checks
+/// that the login may ask for a master's address.
 pub(super) async fn log_in(
     client: &Client,
     endpoint: Endpoint,
     prefixes: &[&str],
     is_sentinel: bool,
 ) -> Result<Granted, Failed> {
-    let mut rejection = String::new();
-    for prefix in prefixes {
+    let inspection = if is_sentinel { SENTINEL_INSPECTION } else { REDIS_INSPECTION };
+
+    let mut last_rejection = String::new();
+    for &prefix in prefixes {
         let key = format!("{prefix}0-redis-conformance-login");
-        let (needed, wanted): (&[&[&str]], &[&[&str]]) = if is_sentinel {
-            (
-                &[&["SENTINEL", "get-master-addr-by-name", &key]],
-                &[&["SENTINEL", "MASTERS"], &["INFO", "server"]],
-            )
+        let required: &[&[&str]] = if is_sentinel {
+            &[&["SENTINEL", "get-master-addr-by-name", &key]]
         } else {
             // XX writes only to a key that exists, and this one does not.
-            (
-                &[&["SET", &key, "", "XX"], &["GET", &key]],
-                &[&["INFO", "server"], &["CONFIG", "GET", "dir"], &["ROLE"]],
-            )
+            &[&["SET", &key, "", "XX"], &["GET", &key]]
         };
-        let replies = client.commands(&endpoint, &[needed, wanted].concat(), LIMITS).await?;
-        match replies.iter().take(needed.len()).try_for_each(permitted) {
-            Err(Failed::Rejected(why)) if why.starts_with("NOPERM") => rejection = why,
-            Err(failed) => return Err(failed),
+        let replies = client.commands(&endpoint, &[required, inspection].concat(), LIMITS).await?;
+
+        match replies.iter().take(required.len()).try_for_each(check_permitted) {
             Ok(()) => {
-                let is_forbidden = |reply: &Reply| matches!(&reply.answer, Answer::Refused(why) if why.starts_with("NOPERM"));
-                let forbidden = replies.iter().skip(needed.len()).map(is_forbidden).collect();
-                return Ok(Granted { endpoint, prefix: (*prefix).to_owned(), forbidden });
+                let forbidden = replies.iter().skip(required.len()).map(is_forbidden).collect();
+                return Ok(Granted { endpoint, prefix: prefix.to_owned(), forbidden });
             }
+            // Another prefix may be allowed.
+            Err(Failed::Rejected(why)) if why.starts_with("NOPERM") => last_rejection = why,
+            Err(failure) => return Err(failure),
         }
     }
-    Err(Failed::Rejected(rejection))
+    Err(Failed::Rejected(last_rejection))
+}
+
+fn is_forbidden(reply: &Reply) -> bool {
+    matches!(&reply.answer, Answer::Refused(error) if error.starts_with("NOPERM"))
+}
+
+/// Succeeds if the reply shows that the user may run the command.
+fn check_permitted(reply: &Reply) -> Result<(), Failed> {
+    let (Answer::Refused(error) | Answer::Unknown(error)) = &reply.answer else { return Ok(()) };
+    let code = error.split(' ').next().unwrap_or_default();
+    let is_overloaded =
+        error.contains("max number of clients") || error.contains("no answer within");
+    let is_about_tls = error.contains("TLS") || error.contains("certificate");
+
+    match code {
+        "DENIED" => Err(Failed::Protected),
+        // Redis checks the permissions before it gives one of these errors.
+        "READONLY" | "MOVED" | "ASK" | "TRYAGAIN" | "CLUSTERDOWN" | "MASTERDOWN" | "NOREPLICAS"
+        | "MISCONF" | "OOM" => Ok(()),
+        "LOADING" | "BUSY" => Err(Failed::NotYet(error.clone())),
+        _ if is_overloaded => Err(Failed::NotYet(error.clone())),
+        "NOAUTH" | "WRONGPASS" | "NOPERM" | "ERR" => Err(Failed::Rejected(error.clone())),
+        _ if was_not_sent(error) && !is_about_tls => Err(Failed::NotYet(error.clone())),
+        _ => Err(Failed::Transport(error.clone())),
+    }
 }

@@ -1,20 +1,22 @@
-//! Tries what a client without a password may do. It keeps the transport of a working login, and
-//! changes no data.
+//! Finds the users of a Redis that need no password, and tests what a client may do as one of them.
+//! The tests reuse the address and the TLS settings of a working login, and change no data.
 
 use crate::{
     manifest::roles::Config,
     survival::{
         replies,
         traffic::{
-            Answer, Client, Endpoint, Limits, NOBODYS, Secret, TrafficError, Value, was_not_sent,
+            Answer, Client, Endpoint, Limits, NOBODYS, Reply, Secret, TrafficError, Value,
+            was_not_sent,
         },
     },
 };
 
+/// A password that no user is expected to have.
 pub(crate) const WRONG_PASSWORD: &str = "of nobody";
 const DEFAULT_USER: &str = "default";
 /// Redis checks the login and the permissions before it gives one of these errors.
-const AFTER_LOGIN: [&str; 12] = [
+const ERRORS_AFTER_LOGIN: [&str; 12] = [
     "ASK",
     "BUSY",
     "CLUSTERDOWN",
@@ -29,71 +31,77 @@ const AFTER_LOGIN: [&str; 12] = [
     "WRONGTYPE",
 ];
 
-/// What Redis made of a request without the password.
+/// The access that Redis grants to a client without the right password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
     Refused,
-    /// The client got in and may neither read nor write, as a user for probes.
+    /// The client is logged in but may neither read nor write, like a user meant for probes.
     Restricted,
+    /// The client may read or write keys.
     UsesKeys,
-    /// No answer came, or one that says nothing about the login.
+    /// There was no answer, or the answer says nothing about the login.
     Unknown(String),
 }
 
 impl Admission {
-    fn of(answer: Answer) -> Self {
+    fn from_answer(answer: Answer) -> Self {
         let error = match answer {
             Answer::Value(_) => return Self::UsesKeys,
             Answer::Unknown(why) => return Self::Unknown(why),
             Answer::Refused(error) => error,
         };
+
         match error.split(' ').next().unwrap_or_default() {
             "NOAUTH" | "WRONGPASS" | "DENIED" => Self::Refused,
             "ERR" if error.contains("invalid password") => Self::Refused,
             // Only this key is refused. Such a user may have others, or run FLUSHALL.
             "NOPERM" if error.contains("permissions to access") => Self::UsesKeys,
             "NOPERM" => Self::Restricted,
-            code if AFTER_LOGIN.contains(&code) => Self::UsesKeys,
+            code if ERRORS_AFTER_LOGIN.contains(&code) => Self::UsesKeys,
             _ => Self::Unknown(error),
         }
     }
 }
 
-/// An ACL user that may need no password. The default is the user of a client that does not log in.
+/// An ACL user that may need no password. The default value stands for a client that does not log
+/// in.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stranger {
+    /// `None` for the user `default`.
     pub(crate) user: Option<String>,
-    /// A key that its first pattern allows.
+    /// A key that the user's first key pattern allows.
     key: Option<String>,
 }
 
 impl Stranger {
-    /// The user of a line of `ACL LIST`, if it is on and has `nopass`.
-    fn of_rules(line: &str) -> Option<Self> {
+    /// Parses a line of `ACL LIST`. Returns `None` unless the user is `on` and has `nopass`.
+    fn from_acl_line(line: &str) -> Option<Self> {
         let words: Vec<&str> = line.split(' ').collect();
         let ["user", name, rules @ ..] = &words[..] else { return None };
         if !rules.contains(&"on") || !rules.contains(&"nopass") {
             return None;
         }
 
-        let pattern = rules.iter().find_map(|rule| {
-            if *rule == "allkeys" { Some("*") } else { Some(rule.split_once('~')?.1) }
-        });
+        let pattern = rules.iter().copied().find_map(key_pattern);
         Some(Self {
             user: (*name != DEFAULT_USER).then(|| (*name).to_owned()),
             key: pattern.map(|pattern| pattern.replace('*', NOBODYS)),
         })
     }
 
-    /// A named user cannot log in without giving some password.
+    /// Tests whether this user may use keys without a valid password.
     pub(crate) async fn try_keys(
         &self,
         client: &Client,
         endpoint: &Endpoint,
     ) -> Result<Admission, TrafficError> {
-        self.try_keys_with(client, endpoint, self.user.as_ref().map(|_| WRONG_PASSWORD)).await
+        // A named user cannot log in without giving some password.
+        let password = if self.user.is_some() { Some(WRONG_PASSWORD) } else { None };
+        self.try_keys_with(client, endpoint, password).await
     }
 
+    /// Logs in as this user with `password` and tries a read. If the user may not read, tries a
+    /// write.
     pub(crate) async fn try_keys_with(
         &self,
         client: &Client,
@@ -106,81 +114,97 @@ impl Stranger {
             ..endpoint.clone()
         };
         let key = self.key.as_deref().unwrap_or(NOBODYS);
-        let read = Admission::of(client.command(&endpoint, &["GET", key]).await?.answer);
-        if read != Admission::Restricted || !key.contains(NOBODYS) {
-            return Ok(read);
+
+        let read = client.command(&endpoint, &["GET", key]).await?;
+        let read_access = Admission::from_answer(read.answer);
+        // A pattern without a wildcard names a real key, which must not be overwritten.
+        let may_be_real_key = !key.contains(NOBODYS);
+        if read_access != Admission::Restricted || may_be_real_key {
+            return Ok(read_access);
         }
 
         // With XX, a write to a missing key changes nothing.
-        Ok(Admission::of(client.command(&endpoint, &["SET", key, "", "XX"]).await?.answer))
+        let write = client.command(&endpoint, &["SET", key, "", "XX"]).await?;
+        Ok(Admission::from_answer(write.answer))
     }
 }
 
-/// The passwords and users of one Redis, as it lists them or else as its configuration does.
+/// Returns the key pattern of an ACL rule: `app:*` for `~app:*`.
+fn key_pattern(rule: &str) -> Option<&str> {
+    if rule == "allkeys" {
+        return Some("*");
+    }
+    let (_permissions, pattern) = rule.split_once('~')?;
+    Some(pattern)
+}
+
+/// The passwords and users of one Redis.
 #[derive(Debug)]
 pub(crate) struct Users {
     pub(crate) has_requirepass: bool,
-    /// Some user has a password, or may have one.
+    /// Whether some user has a password, or may have one.
     pub(crate) has_password: bool,
-    /// The user `default` comes first.
+    /// The users that may need no password. The user `default` comes first.
     pub(crate) strangers: Vec<Stranger>,
-    /// Redis answered `ACL LIST`, which may be unknown, disabled or forbidden.
+    /// Whether Redis answered `ACL LIST`. The command may be unknown, disabled or forbidden.
     pub(crate) are_listed: bool,
-    /// Why no answer came at all.
+    /// The reason, if Redis did not answer at all.
     pub(crate) silence: Option<String>,
 }
 
 impl Users {
+    /// Asks Redis for its password and its users. Falls back to its configuration where Redis does
+    /// not report them.
     pub(crate) async fn of(
         client: &Client,
         endpoint: &Endpoint,
         config: &Config,
     ) -> Result<Self, TrafficError> {
-        let answers = client
-            .commands(
-                endpoint,
-                &[&["CONFIG", "GET", "requirepass"], &["ACL", "LIST"]],
-                Limits::PATIENT,
-            )
-            .await?;
-        let silence = answers.iter().find_map(|reply| silence_in(&reply.answer));
-        let setting = replies::pairs(answers.first().map(replies::items).unwrap_or_default());
-        let has_requirepass = match setting.get("requirepass") {
-            Some(password) => !password.is_empty(),
-            None => {
-                config.unknown("requirepass").is_none()
-                    && config.value("requirepass").is_some_and(|password| !password.is_empty())
-            }
-        };
+        let commands: &[&[&str]] = &[&["CONFIG", "GET", "requirepass"], &["ACL", "LIST"]];
+        let answers = client.commands(endpoint, commands, Limits::PATIENT).await?;
+        let silence = answers.iter().find_map(|reply| no_answer_reason(&reply.answer));
+        let has_requirepass = is_requirepass_set(answers.first(), config);
 
-        let mut lines: Vec<String> =
-            answers.iter().skip(1).flat_map(replies::items).filter_map(Value::text).collect();
-        let are_listed = !lines.is_empty();
+        let acl_list = answers.get(1).map(replies::items).unwrap_or_default();
+        let mut acl_lines: Vec<String> = acl_list.iter().filter_map(Value::text).collect();
+        let are_listed = !acl_lines.is_empty();
         if !are_listed {
-            lines.extend(
-                config
-                    .settings("user")
-                    .iter()
-                    .map(|line| format!("user {}", line.values.join(" "))),
-            );
+            for line in config.settings("user") {
+                acl_lines.push(format!("user {}", line.values.join(" ")));
+            }
         }
 
         let mut strangers: Vec<Stranger> =
-            lines.iter().filter_map(|line| Stranger::of_rules(line)).collect();
+            acl_lines.iter().filter_map(|line| Stranger::from_acl_line(line)).collect();
+        // Without Redis' own list, the user `default` may be open too.
         if !are_listed && strangers.iter().all(|stranger| stranger.user.is_some()) {
             strangers.push(Stranger::default());
         }
         strangers.sort_by_key(|stranger| stranger.user.is_some());
 
-        // Our own client logs in only where that is needed.
-        let has_password = has_requirepass
-            || endpoint.password.is_some() && !are_listed
-            || lines.iter().any(|line| line.contains(" #") || line.contains(" >"));
+        // Our own client logs in only where that is needed, so its password implies one in Redis.
+        let has_unlisted_password = endpoint.password.is_some() && !are_listed;
+        let has_acl_password =
+            acl_lines.iter().any(|line| line.contains(" #") || line.contains(" >"));
+        let has_password = has_requirepass || has_unlisted_password || has_acl_password;
         Ok(Self { has_requirepass, has_password, strangers, are_listed, silence })
     }
 }
 
-fn silence_in(answer: &Answer) -> Option<String> {
+/// Whether `requirepass` is set, according to the reply to `CONFIG GET` or else to the
+/// configuration.
+fn is_requirepass_set(reply: Option<&Reply>, config: &Config) -> bool {
+    let reported = replies::pairs(reply.map(replies::items).unwrap_or_default());
+    if let Some(password) = reported.get("requirepass") {
+        return !password.is_empty();
+    }
+
+    config.unknown("requirepass").is_none()
+        && config.value("requirepass").is_some_and(|password| !password.is_empty())
+}
+
+/// Returns why Redis did not process a request, or `None` if it did.
+fn no_answer_reason(answer: &Answer) -> Option<String> {
     match answer {
         Answer::Unknown(why) => Some(why.clone()),
         Answer::Refused(why) if was_not_sent(why) || why.contains("max number of clients") => {
@@ -211,7 +235,7 @@ mod tests {
         #[case] expected: Option<Admission>,
     ) {
         assert_eq!(
-            Admission::of(Answer::Refused(error.into())),
+            Admission::from_answer(Answer::Refused(error.into())),
             expected.unwrap_or_else(|| Admission::Unknown(error.into()))
         );
     }
@@ -219,7 +243,7 @@ mod tests {
     #[test]
     fn silence_is_no_refusal() {
         assert_eq!(
-            Admission::of(Answer::Unknown("no answer".into())),
+            Admission::from_answer(Answer::Unknown("no answer".into())),
             Admission::Unknown("no answer".into())
         );
     }

@@ -1,311 +1,401 @@
-//! Applies other manifests over a running deployment, and makes its pods take them up.
+//! Applies new manifests over a running deployment, and makes its pods pick up the change.
+//!
+//! This is the first half of an upgrade or a rollback. Throughout the file, `self.plan` holds the
+//! manifests that are running, and `new_plan` holds the ones that replace them.
 
 use super::{Plan, Run, peers};
 use crate::{
     base::wait::Poll,
     manifest::{
         Object, ObjectKey, Workload,
-        applications::{Outdated, changed_configuration, is_reloaded},
+        applications::{Connection, Outdated, changed_configuration, is_reloaded},
         json, pointer,
     },
     survival::{Error, Result, fault, observation::Refused},
-    targets::{Refusal, apply_accepted, strategy_patch},
+    targets::{Refusal, Target, apply_accepted, strategy_patch},
 };
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A Job that has not ended by then has had its time to change the data.
-const JOB_MS: u64 = 60_000;
+/// How long to wait for Jobs. A Job that still runs by then has had its time to change the data.
+const JOB_TIMEOUT_MS: u64 = 60_000;
 
-/// What applying did.
+/// The result of applying new manifests.
 #[derive(Default)]
 pub(super) struct Update {
+    /// The objects whose change the API server refused.
     pub(super) refused: Vec<Refused>,
     /// The Redis and Sentinel workloads whose pods are to be replaced.
     pub(super) replaced: BTreeSet<String>,
-    /// Those of them that only the run restarted: on a cluster their pods would go on running.
+    /// The workloads in `replaced` that only the test restarts. In a real upgrade their pods would
+    /// keep running.
     pub(super) restarted: Vec<String>,
-    /// Those of these that would keep the old password while the others get the new one.
+    /// The workloads in `restarted` that would keep the old password while the others get the new
+    /// one.
     pub(super) with_old_password: Vec<String>,
+}
+
+impl Update {
+    fn has_refused(&self, key: &ObjectKey) -> bool {
+        self.refused.iter().any(|refused| refused.object == key.to_string())
+    }
+
+    /// Whether the workload's pods would keep running in a real upgrade.
+    fn leaves_running(&self, workload: &ObjectKey) -> bool {
+        let name = workload.to_string();
+        !self.replaced.contains(&name) || self.restarted.contains(&name)
+    }
 }
 
 /// Pod templates by workload.
 type Templates = BTreeMap<ObjectKey, Value>;
 
-/// Whether deployment tools run this Job again at an upgrade; `None` if they update it like any
-/// object.
-fn runs_again(object: &Object) -> Option<bool> {
-    let hook = json::map(&object.json, "/metadata/annotations")
-        .iter()
-        .find(|(key, _)| key.ends_with("/hook"));
-    let hook = hook
-        .and_then(|(_, events)| events.as_str())
-        .map(|events| events.contains("upgrade") || events.contains("Sync"));
-    hook.or(object.at("/spec/ttlSecondsAfterFinished").map(|_| false))
-        .filter(|_| object.kind() == "Job")
+/// How deployment tools treat an object at an upgrade.
+#[derive(Clone, Copy, PartialEq)]
+enum UpgradeHandling {
+    /// The object is updated in place. This holds for everything but some Jobs.
+    Updated,
+    /// The object is a hook Job that runs again.
+    RunsAgain,
+    /// The object is a Job that runs only once: another hook, or a Job that deletes itself.
+    RunsOnce,
+}
+
+fn upgrade_handling(object: &Object) -> UpgradeHandling {
+    if object.kind() != "Job" {
+        return UpgradeHandling::Updated;
+    }
+
+    let annotations = json::map(&object.json, "/metadata/annotations");
+    let hook = annotations.iter().find(|(key, _)| key.ends_with("/hook"));
+    match hook.and_then(|(_, events)| events.as_str()) {
+        // Helm has `pre-upgrade` and `post-upgrade`. Argo CD has `PreSync`, `Sync` and `PostSync`.
+        Some(events) if events.contains("upgrade") || events.contains("Sync") => {
+            UpgradeHandling::RunsAgain
+        }
+        Some(_) => UpgradeHandling::RunsOnce,
+        None if object.at("/spec/ttlSecondsAfterFinished").is_some() => UpgradeHandling::RunsOnce,
+        None => UpgradeHandling::Updated,
+    }
 }
 
 impl Run {
-    /// Applies the plan's objects, deletes the workloads that it no longer has, and restarts those
-    /// that would miss the change.
-    pub(super) async fn apply(&self, plan: &mut Plan) -> Result<Update> {
-        let (target, own) = (self.target(), plan.redis.server.id.workload.clone());
-        let workloads: BTreeSet<ObjectKey> = peers(&plan.roles, &plan.redis)
+    /// Applies the new objects, deletes the workloads that the new manifests no longer have, and
+    /// restarts the workloads that would miss the change.
+    pub(super) async fn apply(&self, new_plan: &mut Plan) -> Result<Update> {
+        let target = self.target();
+        let workloads: BTreeSet<ObjectKey> = peers(&new_plan.roles, &new_plan.redis)
             .iter()
             .map(|(peer, _)| peer.id.workload.clone())
             .collect();
-        let before = self.templates(&workloads).await?;
-        let is_done = |object: &Object| {
-            runs_again(object) == Some(false) && self.plan.set.get(&object.key()).is_some()
-        };
-        let objects: Vec<Object> =
-            plan.objects.iter().filter(|object| !is_done(object)).cloned().collect();
-        for hook in objects.iter().filter(|object| runs_again(object).is_some()) {
-            if target.get(&hook.key()).await?.is_some() {
-                target.delete(&hook.key(), None).await?;
-            }
-        }
-        // Only the limits that the new manifests have may refuse their pods.
-        let is_limit = |object: &&Object| matches!(object.kind(), "ResourceQuota" | "LimitRange");
-        for gone in self
-            .plan
-            .objects
-            .iter()
-            .filter(is_limit)
-            .map(Object::key)
-            .filter(|key| plan.set.get(key).is_none())
-        {
-            if target.get(&gone).await?.is_some() {
-                target.delete(&gone, None).await?;
-            }
-        }
-        for object in
-            objects.iter().filter(|object| matches!(object.kind(), "Deployment" | "StatefulSet"))
-        {
-            if let Some(patch) = target
-                .get(&object.key())
-                .await?
-                .and_then(|live| strategy_patch(&live, &object.json))
-            {
-                target.patch(&object.key(), &patch).await?;
-            }
-        }
+        let templates_before = live_templates(target, &workloads).await?;
+
+        let mut objects = new_plan.objects.clone();
+        objects.retain(|object| !has_had_its_only_run(object, &self.plan));
+        delete_earlier_jobs(target, &objects).await?;
+        delete_removed_limits(target, &self.plan, new_plan).await?;
+        patch_update_strategies(target, &objects).await?;
+
         let (applied, refusals) = apply_accepted(target, objects).await?;
-        plan.applied = applied;
-        let mut update = Update {
-            refused: refusals
-                .into_iter()
-                .filter_map(|refusal| self.explain(refusal, plan))
-                .collect(),
-            ..Update::default()
-        };
-        if update.refused.iter().any(|refused| refused.object == own.to_string()) {
+        new_plan.applied = applied;
+        let mut update = Update::default();
+        for refusal in refusals {
+            update.refused.extend(explain_refusal(refusal, &self.plan, new_plan));
+        }
+        if update.has_refused(&new_plan.redis.server.id.workload) {
             return Ok(update);
         }
-        if let Some(resource) = plan.resource() {
-            if update.refused.iter().any(|refused| refused.object == resource.to_string()) {
+
+        // If an operator runs Redis, it changes the workloads after its custom resource.
+        if let Some(resource) = new_plan.resource() {
+            if update.has_refused(&resource) {
                 return Ok(update);
             }
-            self.await_templates(plan, &before).await?;
+            self.await_templates(new_plan, &templates_before).await?;
         }
-        let resources =
-            self.plan.objects.iter().filter_map(Object::made_for).collect::<BTreeSet<_>>();
-        for gone in resources.iter().filter(|resource| plan.set.get(resource).is_none()) {
-            target.delete(gone, None).await?;
-        }
-        for gone in self.plan.objects.iter().filter(|old| {
-            Workload::of(old).is_some()
-                && old.made_for().is_none()
-                && plan.set.get(&old.key()).is_none()
-        }) {
-            if target.get(&gone.key()).await?.is_some() {
-                target.delete(&gone.key(), None).await?;
-            }
-        }
-        self.restart_unchanged(plan, &before, self.templates(&workloads).await?, &mut update)
-            .await?;
+
+        delete_removed_workloads(target, &self.plan, new_plan).await?;
+        let templates_after = live_templates(target, &workloads).await?;
+        self.restart_unchanged(new_plan, &templates_before, templates_after, &mut update).await?;
         Ok(update)
     }
 
-    /// Restarts the workloads that would miss the change, once new clients have tried the Redis
-    /// that still has its old settings.
+    /// Restarts the workloads that would miss the change because their pod template is the same as
+    /// before. Adds to `update` which workloads get new pods, and why.
     async fn restart_unchanged(
         &self,
-        plan: &Plan,
+        new_plan: &Plan,
         before: &Templates,
         after: Templates,
         update: &mut Update,
     ) -> Result {
-        let (own, changed) =
-            (&plan.redis.server.id.workload, changed_configuration(&self.plan.set, &plan.set));
-        let mut unchanged = Vec::new();
+        let redis_workload = &new_plan.redis.server.id.workload;
+        let changed_config = changed_configuration(&self.plan.set, &new_plan.set);
+
+        let mut to_restart = Vec::new();
         for (workload, template) in after {
-            if before.get(&workload) == Some(&template) {
-                let mut names = Vec::new();
-                json::every_text(&template["spec"], &mut names);
-                if workload != *own && !names.iter().any(|name| changed.contains(*name)) {
-                    continue;
-                }
-                unchanged.push(workload.clone());
+            if before.get(&workload) != Some(&template) {
+                update.replaced.insert(workload.to_string());
+            } else if workload == *redis_workload || refers_to_any(&template, &changed_config) {
+                update.replaced.insert(workload.to_string());
+                to_restart.push(workload);
             }
-            update.replaced.insert(workload.to_string());
         }
+
         // The pods of an operator are deleted one by one instead.
-        let is_operated = plan.resource().is_some();
-        let is_left = |key: &&ObjectKey| {
-            is_operated
-                || !plan.set.get(key).is_some_and(|workload| is_reloaded(workload, &changed))
-        };
-        update.restarted = unchanged.iter().filter(is_left).map(ToString::to_string).collect();
-        if is_operated {
+        if new_plan.resource().is_some() {
+            update.restarted = to_restart.iter().map(ToString::to_string).collect();
             return Ok(());
         }
-        let is_untouched = |workload: String| {
-            !update.replaced.contains(&workload) || update.restarted.contains(&workload)
-        };
-        if self
-            .deployment
-            .servers
-            .iter()
-            .all(|server| is_untouched(server.role.id.workload.to_string()))
-            && unchanged.contains(own)
-        {
-            Box::pin(self.try_selected(&plan.usage.connections, |connection| {
-                connection.outdated == Some(Outdated::Redis)
-            }))
-            .await?;
-        } else {
-            update.with_old_password = self.with_old_password(plan, &update.restarted);
+
+        for workload in &to_restart {
+            let object = new_plan.set.get(workload);
+            if !object.is_some_and(|object| is_reloaded(object, &changed_config)) {
+                update.restarted.push(workload.to_string());
+            }
         }
-        for workload in &unchanged {
-            self.restart(workload, plan).await?;
+
+        let mut servers = self.deployment.servers.iter();
+        let all_keep_running =
+            servers.all(|server| update.leaves_running(&server.role.id.workload));
+        if all_keep_running && to_restart.contains(redis_workload) {
+            // Before the restart, try the new clients against the Redis with the old settings.
+            let is_to_old_redis =
+                |connection: &Connection| connection.outdated == Some(Outdated::Redis);
+            Box::pin(self.try_selected(&new_plan.usage.connections, is_to_old_redis)).await?;
+        } else {
+            update.with_old_password =
+                self.workloads_with_old_password(new_plan, &update.restarted);
+        }
+
+        for workload in &to_restart {
+            self.restart_for_update(workload, new_plan).await?;
         }
         Ok(())
     }
 
-    /// If the master's password changes, those of its workloads, replicas and Sentinels that are
-    /// `left` running.
-    fn with_old_password(&self, plan: &Plan, left: &[String]) -> Vec<String> {
-        let [old, new] = [&self.plan, plan]
-            .map(|plan| plan.redis.password.as_ref().map(|password| &password.value));
-        let is_rotated =
-            old != new && self.master().workload == plan.redis.server.id.workload.to_string();
-        left.iter()
-            .filter(|workload| {
-                is_rotated && self.view().members.iter().any(|member| member.workload == **workload)
-            })
-            .cloned()
-            .collect()
+    /// If the master's password changes, returns the workloads in `left_running` that have Redis or
+    /// Sentinel pods in this deployment.
+    fn workloads_with_old_password(&self, new_plan: &Plan, left_running: &[String]) -> Vec<String> {
+        let old_password = self.plan.redis.password.as_ref().map(|password| &password.value);
+        let new_password = new_plan.redis.password.as_ref().map(|password| &password.value);
+        let redis_workload = new_plan.redis.server.id.workload.to_string();
+        if old_password == new_password || self.master().workload != redis_workload {
+            return Vec::new();
+        }
+
+        let members = self.view().members;
+        let mut workloads = left_running.to_vec();
+        workloads.retain(|workload| members.iter().any(|member| member.workload == *workload));
+        workloads
     }
 
-    /// Waits until an operator has changed the pod templates that differ in the plan.
-    async fn await_templates(&self, plan: &Plan, before: &Templates) -> Result {
-        let spec = |plan: &Plan, key| {
-            plan.set.get(key).and_then(|workload| workload.at("/spec/template/spec").cloned())
-        };
-        let changed =
-            before.keys().filter(|key| spec(&self.plan, key) != spec(plan, key)).cloned().collect();
+    /// Waits until an operator has updated each pod template that differs in the new manifests.
+    async fn await_templates(&self, new_plan: &Plan, before: &Templates) -> Result {
+        let changed: BTreeSet<ObjectKey> = before
+            .keys()
+            .filter(|key| pod_spec(&self.plan, key) != pod_spec(new_plan, key))
+            .cloned()
+            .collect();
+
         let until = self.deployment.now_ms() + 2 * self.timeouts.slack;
         self.watch(async |view| {
-            match self
-                .templates(&changed)
-                .await?
-                .iter()
-                .find(|(key, template)| before.get(key) == Some(template))
-            {
-                None => Ok(Poll::Ready(())),
-                Some((key, _)) if view.at_ms < until => {
-                    Ok(self.awaiting(format!("the operator to update {key}"), until))
-                }
-                Some((key, _)) => {
-                    Err(Error::Untested(format!("the operator did not update {key}")))
-                }
+            let current = live_templates(self.target(), &changed).await?;
+            let outdated = current.iter().find(|(key, template)| before.get(key) == Some(template));
+            let Some((key, _)) = outdated else { return Ok(Poll::Ready(())) };
+
+            if view.at_ms < until {
+                return Ok(self.awaiting(format!("the operator to update {key}"), until));
             }
+            Err(Error::Untested(format!("the operator did not update {key}")))
         })
         .await
     }
 
-    /// Waits for the Jobs that the update started, because they may change the data.
+    /// Waits for the Jobs that the update started, because they may change the data. It is called
+    /// after the update, so `self.plan` holds the new manifests here.
     pub(super) async fn await_new_jobs(&self, previous: &Plan) -> Result {
         self.await_jobs(|job| {
-            runs_again(job) == Some(true) || previous.set.get(&job.key()).is_none()
+            let is_new = previous.set.get(&job.key()).is_none();
+            is_new || upgrade_handling(job) == UpgradeHandling::RunsAgain
         })
         .await
     }
 
-    pub(super) async fn await_jobs(&self, is_meant: impl Fn(&&Object) -> bool) -> Result {
-        let jobs: Vec<ObjectKey> = self
-            .plan
-            .set
-            .of_kind("Job")
-            .filter(is_meant)
-            .filter(|job| self.plan.can_run(job))
-            .map(Object::key)
-            .collect();
-        let until = self.deployment.now_ms() + JOB_MS;
+    /// Waits until the selected Jobs have ended, but at most [`JOB_TIMEOUT_MS`].
+    pub(super) async fn await_jobs(&self, is_selected: impl Fn(&Object) -> bool) -> Result {
+        let mut jobs = Vec::new();
+        for job in self.plan.set.of_kind("Job") {
+            if is_selected(job) && self.plan.can_run(job) {
+                jobs.push(job.key());
+            }
+        }
+
+        let until = self.deployment.now_ms() + JOB_TIMEOUT_MS;
         self.watch(async |view| {
-            let mut is_running = false;
-            for job in &jobs {
-                is_running |= self
-                    .target()
-                    .get(job)
-                    .await?
-                    .is_some_and(|live| json::list(&live, "/status/conditions").is_empty());
+            if is_any_job_running(self.target(), &jobs).await? && view.at_ms < until {
+                return Ok(self.awaiting("Jobs to end", until));
             }
-            Ok(if is_running && view.at_ms < until {
-                self.awaiting("Jobs to end", until)
-            } else {
-                Poll::Ready(())
-            })
+            Ok(Poll::Ready(()))
         })
         .await
     }
 
-    async fn restart(&self, workload: &ObjectKey, plan: &Plan) -> Result {
-        let Some(pod) = plan.set.get(workload).filter(|_| workload.kind == "Pod") else {
-            return Ok(fault::restart_workload(self.target(), workload).await.map(drop)?);
-        };
-        if let Some(live) = self.target().get(workload).await? {
-            self.during(fault::delete_pod(self.target(), &live, fault::Deletion::InOrder)).await?;
-        }
-        Ok(self.target().apply(std::slice::from_ref(pod)).await.map(drop)?)
-    }
-
-    /// The pod templates of those workloads that exist. A bare Pod has none.
-    async fn templates(&self, workloads: &BTreeSet<ObjectKey>) -> Result<Templates> {
-        let mut templates = BTreeMap::new();
-        for workload in workloads {
-            if let Some(mut live) = self.target().get(workload).await? {
-                templates.insert(workload.clone(), live["spec"]["template"].take());
+    /// Restarts a workload with a rollout. A bare Pod is deleted and created again.
+    async fn restart_for_update(&self, workload: &ObjectKey, new_plan: &Plan) -> Result {
+        let target = self.target();
+        if workload.kind == "Pod"
+            && let Some(pod) = new_plan.set.get(workload)
+        {
+            if let Some(live) = target.get(workload).await? {
+                self.during(fault::delete_pod(target, &live, fault::Deletion::InOrder)).await?;
             }
+            target.apply(std::slice::from_ref(pod)).await?;
+        } else {
+            fault::restart_workload(target, workload).await?;
         }
-        Ok(templates)
+        Ok(())
+    }
+}
+
+/// Whether the object is a Job that runs only once, and that the old manifests had too.
+fn has_had_its_only_run(object: &Object, old_plan: &Plan) -> bool {
+    upgrade_handling(object) == UpgradeHandling::RunsOnce
+        && old_plan.set.get(&object.key()).is_some()
+}
+
+/// Deletes the earlier instance of each Job that is created again instead of updated.
+async fn delete_earlier_jobs(target: &dyn Target, objects: &[Object]) -> Result {
+    for object in objects {
+        if upgrade_handling(object) != UpgradeHandling::Updated {
+            delete_if_exists(target, &object.key()).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the quotas and limit ranges that the new manifests no longer have, so that these cannot
+/// refuse the new pods.
+async fn delete_removed_limits(target: &dyn Target, old_plan: &Plan, new_plan: &Plan) -> Result {
+    for object in &old_plan.objects {
+        let is_limit = matches!(object.kind(), "ResourceQuota" | "LimitRange");
+        if is_limit && new_plan.set.get(&object.key()).is_none() {
+            delete_if_exists(target, &object.key()).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Removes the default `rollingUpdate` from the live workloads whose new strategy forbids it.
+/// Server-side apply would keep it, and then refuse the new strategy.
+async fn patch_update_strategies(target: &dyn Target, objects: &[Object]) -> Result {
+    for object in objects {
+        if matches!(object.kind(), "Deployment" | "StatefulSet")
+            && let Some(live) = target.get(&object.key()).await?
+            && let Some(patch) = strategy_patch(&live, &object.json)
+        {
+            target.patch(&object.key(), &patch).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the workloads that the new manifests no longer have. An operator's workloads are removed
+/// by deleting their custom resource.
+async fn delete_removed_workloads(target: &dyn Target, old_plan: &Plan, new_plan: &Plan) -> Result {
+    let resources: BTreeSet<ObjectKey> =
+        old_plan.objects.iter().filter_map(Object::made_for).collect();
+    for resource in &resources {
+        if new_plan.set.get(resource).is_none() {
+            target.delete(resource, None).await?;
+        }
     }
 
-    /// The refusal with the field that changed; `None` if the change is not its cause.
-    fn explain(&self, Refusal { key, place, reason }: Refusal, plan: &Plan) -> Option<Refused> {
-        let new = plan
-            .set
-            .get(&key)
-            .filter(|new| self.plan.set.get(&key).is_none_or(|old| old.json != new.json))?;
-        // A stand-in has no lines of its own.
-        new.places.first_key_value()?;
-        let old = self.plan.set.get(&key);
-        let field = old.and_then(|old| old.immutable_change(new, &reason));
-        let may_be_the_default =
-            field.is_some() && old.is_some_and(|old| old.only_gets_a_class(new));
-        let class = new.str_at("/spec/storageClassName");
-        let has_class = plan
-            .set
-            .of_kind("StorageClass")
-            .any(|known| Some(known.name()) == class && !known.places.is_empty());
-        Some(Refused {
-            object: key.to_string(),
-            place: field.as_ref().map_or(place, |field| new.place_of(field)),
-            field: field.map(|field| pointer::dotted(&new.json, &field)),
-            depends_on_cluster: may_be_the_default
-                || reason.contains("must support resize") && !has_class,
-            reason,
-        })
+    for object in &old_plan.objects {
+        let is_plain_workload = Workload::of(object).is_some() && object.made_for().is_none();
+        if is_plain_workload && new_plan.set.get(&object.key()).is_none() {
+            delete_if_exists(target, &object.key()).await?;
+        }
     }
+    Ok(())
+}
+
+async fn delete_if_exists(target: &dyn Target, key: &ObjectKey) -> Result {
+    if target.get(key).await?.is_some() {
+        target.delete(key, None).await?;
+    }
+    Ok(())
+}
+
+/// Whether one of the Jobs exists and has no condition yet, such as `Complete` or `Failed`.
+async fn is_any_job_running(target: &dyn Target, jobs: &[ObjectKey]) -> Result<bool> {
+    let mut is_running = false;
+    for job in jobs {
+        if let Some(live) = target.get(job).await? {
+            is_running |= json::list(&live, "/status/conditions").is_empty();
+        }
+    }
+    Ok(is_running)
+}
+
+/// Returns the pod templates of the workloads that exist. That of a bare Pod is `null`.
+async fn live_templates(target: &dyn Target, workloads: &BTreeSet<ObjectKey>) -> Result<Templates> {
+    let mut templates = BTreeMap::new();
+    for workload in workloads {
+        if let Some(mut live) = target.get(workload).await? {
+            templates.insert(workload.clone(), live["spec"]["template"].take());
+        }
+    }
+    Ok(templates)
+}
+
+fn pod_spec<'p>(plan: &'p Plan, workload: &ObjectKey) -> Option<&'p Value> {
+    plan.set.get(workload)?.at("/spec/template/spec")
+}
+
+/// Whether any string in the pod template's `spec` is one of these names.
+fn refers_to_any(template: &Value, names: &BTreeSet<String>) -> bool {
+    let mut texts = Vec::new();
+    json::every_text(&template["spec"], &mut texts);
+    texts.iter().any(|text| names.contains(*text))
+}
+
+/// Describes a refusal of the API server, with the immutable field that changed if there is one.
+/// Returns `None` if the user's change is not the cause.
+fn explain_refusal(refusal: Refusal, old_plan: &Plan, new_plan: &Plan) -> Option<Refused> {
+    let Refusal { key, place, reason } = refusal;
+    let old = old_plan.set.get(&key);
+    let new = new_plan.set.get(&key)?;
+    let is_unchanged = old.is_some_and(|old| old.json == new.json);
+    if is_unchanged || is_stand_in(new) {
+        return None;
+    }
+
+    let field = old.and_then(|old| old.immutable_change(new, &reason));
+
+    // The storage classes of the user's cluster may allow what is refused here.
+    let may_name_default_class =
+        field.is_some() && old.is_some_and(|old| old.only_gets_a_class(new));
+    let may_be_resizable =
+        reason.contains("must support resize") && !defines_storage_class(new_plan, new);
+
+    Some(Refused {
+        object: key.to_string(),
+        place: field.as_ref().map_or(place, |field| new.place_of(field)),
+        field: field.map(|field| pointer::dotted(&new.json, &field)),
+        depends_on_cluster: may_name_default_class || may_be_resizable,
+        reason,
+    })
+}
+
+/// Whether the user's manifests define the StorageClass that the claim names.
+fn defines_storage_class(plan: &Plan, claim: &Object) -> bool {
+    let name = claim.str_at("/spec/storageClassName");
+    let mut classes = plan.set.of_kind("StorageClass");
+    classes.any(|class| Some(class.name()) == name && !is_stand_in(class))
+}
+
+/// Whether the object stands in for one that the manifests lack. It then has no lines in any file.
+fn is_stand_in(object: &Object) -> bool {
+    object.places.is_empty()
 }

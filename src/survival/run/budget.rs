@@ -1,5 +1,8 @@
-//! The memory and disk that all events of this process share, and how much data each of them
-//! writes.
+//! Decides how much data an event may write.
+//!
+//! The events that fill Redis share one budget of memory and disk per process. An event waits for
+//! its share. If its data set exceeds the whole budget, it writes a smaller sample instead, and its
+//! measurements are scaled to the full size.
 
 use super::Run;
 use crate::survival::{
@@ -7,66 +10,94 @@ use crate::survival::{
     capacity::{scale, size},
 };
 use std::sync::OnceLock;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
-const DEFAULT_BUDGET: u64 = 8 << 30;
-/// The data set that stands for one above the budget.
-const SAMPLE: u64 = 256 << 20;
-const SMALLEST_SAMPLE: u64 = 8 << 20;
 const MIB: u64 = 1 << 20;
+const DEFAULT_BUDGET_BYTES: u64 = 8 << 30;
+const MAX_SAMPLE_BYTES: u64 = 256 * MIB;
+const MIN_SAMPLE_BYTES: u64 = 8 * MIB;
 
-/// Its size in bytes, and one permit per MiB.
-static BUDGET: OnceLock<(u64, Semaphore)> = OnceLock::new();
+/// The first event that needs the budget decides its size.
+static BUDGET: OnceLock<DataBudget> = OnceLock::new();
 
-/// The bytes to write for a data set of `full` bytes that costs `cost` times its size.
-fn affordable(full: u64, cost: u64, budget: u64) -> Option<u64> {
-    let most = budget / cost;
-    if full <= most {
-        Some(full)
+struct DataBudget {
+    bytes: u64,
+    /// One permit per MiB.
+    permits: Semaphore,
+}
+
+impl DataBudget {
+    fn new(bytes: u64) -> Self {
+        Self { bytes, permits: Semaphore::new(permit_count(bytes) as usize) }
+    }
+
+    /// Waits until `bytes` of the budget are free. They stay reserved until the permit is dropped.
+    async fn acquire(&self, bytes: u64) -> Result<SemaphorePermit<'_>> {
+        let permit = self.permits.acquire_many(permit_count(bytes)).await;
+        permit.map_err(|error| Error::Undecided(error.to_string()))
+    }
+}
+
+fn permit_count(bytes: u64) -> u32 {
+    u32::try_from(bytes / MIB).unwrap_or(u32::MAX >> 3)
+}
+
+/// Returns how many bytes to write for a data set of `full_bytes`: all of them, or a sample.
+/// Returns `None` if the budget is too small even for a sample.
+fn affordable_bytes(full_bytes: u64, cost_per_byte: u64, budget_bytes: u64) -> Option<u64> {
+    let max_bytes = budget_bytes / cost_per_byte;
+    if full_bytes <= max_bytes {
+        Some(full_bytes)
+    } else if max_bytes >= MIN_SAMPLE_BYTES {
+        Some(max_bytes.min(MAX_SAMPLE_BYTES))
     } else {
-        Some(most.min(SAMPLE)).filter(|sample| *sample >= SMALLEST_SAMPLE)
+        None
     }
 }
 
 impl Run {
-    /// The user's data size, or else what fits without eviction and with room for a fork.
+    /// Returns the size of a full data set: `--data-size`, or else 70% of the memory limit, which
+    /// leaves room for a fork. It is at most 90% of `maxmemory`, so that no key is evicted. Returns
+    /// `None` if none of the three is set.
     pub(in crate::survival) fn data_size(&self, limits: &Capacity) -> Option<u64> {
+        let configured = self.plan.config.data_size.map(|size| size.as_u64());
+        let below_memory_limit = limits.memory_limit_bytes.map(|bytes| scale(bytes, 7, 10));
         let below_maxmemory = limits.maxmemory_bytes.map(|bytes| scale(bytes, 9, 10));
-        let wanted = self
-            .plan
-            .config
-            .data_size
-            .map(|size| size.as_u64())
-            .or(limits.memory_limit_bytes.map(|bytes| scale(bytes, 7, 10)));
-        wanted.into_iter().chain(below_maxmemory).min()
+
+        let wanted = configured.or(below_memory_limit);
+        [wanted, below_maxmemory].into_iter().flatten().min()
     }
 
-    /// Waits for a share of the budget and returns how much to write: `full`, or a sample. Each
-    /// copy costs `cost` times its size.
-    pub(in crate::survival) async fn reserve(&self, full: u64, cost: u64) -> Result<u64> {
-        // `gate` tests two versions at once, and the user has other work.
-        let room = self.target().room().await? / 3;
-        let wanted = self.plan.config.data_budget.map_or(DEFAULT_BUDGET, |size| size.as_u64());
-        let permits = |bytes: u64| u32::try_from(bytes / MIB).unwrap_or(u32::MAX >> 3);
-        let (budget, shares) = BUDGET
-            .get_or_init(|| (wanted.min(room), Semaphore::new(permits(wanted.min(room)) as usize)));
-        let cost = cost * (1 + self.view().replicas_of(&self.master()).count() as u64);
-        let bytes = affordable(full, cost, *budget).ok_or_else(|| {
-            Error::Untested(format!(
+    /// Waits for a share of the budget, and returns how much to write: `full_bytes`, or a sample.
+    /// One byte of data uses `cost_per_byte` of the budget on the master and on each replica.
+    pub(in crate::survival) async fn reserve(
+        &self,
+        full_bytes: u64,
+        cost_per_byte: u64,
+    ) -> Result<u64> {
+        // Use only a third: `gate` tests two versions at once, and the user has other work.
+        let available = self.target().room().await? / 3;
+        let wanted =
+            self.plan.config.data_budget.map_or(DEFAULT_BUDGET_BYTES, |size| size.as_u64());
+        let budget = BUDGET.get_or_init(|| DataBudget::new(wanted.min(available)));
+
+        let copies = 1 + self.view().replicas_of(&self.master()).count() as u64;
+        let total_cost_per_byte = cost_per_byte * copies;
+        let Some(bytes) = affordable_bytes(full_bytes, total_cost_per_byte, budget.bytes) else {
+            return Err(Error::Untested(format!(
                 "the data budget of {} is too small for a sample: free memory and disk, or raise \
                  --data-budget",
-                size(*budget)
-            ))
-        })?;
+                size(budget.bytes)
+            )));
+        };
+
+        // Release any earlier share before waiting for the new one.
         self.share.take();
-        let share = self.during(async {
-            shares
-                .acquire_many(permits(bytes * cost))
-                .await
-                .map_err(|error| Error::Undecided(error.to_string()))
-        });
-        self.share.replace(Some(share.await?));
-        self.measure(|capacity| capacity.predicted_for_bytes = (bytes < full).then_some(full));
+        let share = self.during(budget.acquire(bytes * total_cost_per_byte)).await?;
+        self.share.replace(Some(share));
+
+        let is_sample = bytes < full_bytes;
+        self.measure(|capacity| capacity.predicted_for_bytes = is_sample.then_some(full_bytes));
         Ok(bytes)
     }
 }
@@ -81,9 +112,9 @@ mod tests {
 
         #[test]
         fn no_data_set_exceeds_the_budget(full in 1..1u64 << 40, cost in 3..150u64, budget in 0..1u64 << 34) {
-            match affordable(full, cost, budget) {
-                Some(bytes) => prop_assert!(bytes * cost <= budget && (bytes == full || bytes <= SAMPLE && full * cost > budget)),
-                None => prop_assert!(SMALLEST_SAMPLE * cost > budget),
+            match affordable_bytes(full, cost, budget) {
+                Some(bytes) => prop_assert!(bytes * cost <= budget && (bytes == full || bytes <= MAX_SAMPLE_BYTES && full * cost > budget)),
+                None => prop_assert!(MIN_SAMPLE_BYTES * cost > budget),
             }
         }
     }

@@ -1,36 +1,51 @@
-//! One client per shard that writes before, during and after the event.
+//! Runs one client per shard that writes before, during and after the event.
+//!
+//! The clients follow a [`Route`] to the master, such as a Service or the Sentinels. When they
+//! stop, their writes are summarised in the observation, from which outages and losses are
+//! computed.
 
-use super::{Run, route::Route, shards::Data, writer::Writer};
+use super::{
+    Run,
+    route::Route,
+    shards::{Data, LiveShard},
+    writer::Writer,
+};
 use crate::survival::{
     Error, Result,
     deadline::Progress,
     deployment::LIMITS,
     observation::{WriteOutcome, Writes},
     outage::WAIT_MS,
-    traffic::{Fate, Ledger, Workload, Write},
+    traffic::{self, Endpoint, Fate, Ledger, Workload, Write},
     view::{Member, Problem, ProblemKind, View},
 };
+use futures::future::try_join_all;
 use std::{
     collections::BTreeSet,
+    mem,
+    ops::Range,
     time::{Duration, SystemTime},
 };
 use tokio::sync::watch;
 
-/// Writes per second. An outage is measured to 20 ms.
-const RATE: f64 = 50.0;
+/// Writes per second of the client that an event starts. This measures an outage to 20 ms.
+const EVENT_RATE: f64 = 50.0;
 /// Writes per second of the clients that a scenario starts, over four connections.
 const SCENARIO_RATE: f64 = 200.0;
 
 impl Run {
-    /// Starts the clients. If they cannot write the way the application would, that is recorded and
-    /// they connect to the pods.
+    /// Starts the clients, unless they run already. If they cannot write the way the application
+    /// would, that is recorded and they connect directly to the pods.
     pub(crate) async fn start_clients(&self) -> Result {
         if self.route.borrow().is_some() {
             return Ok(());
         }
-        let route = self.choose_route(&self.view()).await?;
-        self.observation.borrow_mut().route = route.recorded();
-        for route in [route, Route::Pods] {
+
+        let preferred = self.choose_route(&self.view()).await?;
+        self.observation.borrow_mut().route = preferred.recorded();
+
+        for route in [preferred, Route::Pods] {
+            // The next poll starts the clients on this route.
             self.route.replace(Some(route));
             let mut progress = Progress::since(&self.view(), self.deployment.now_ms());
             let problems = self.settle(&mut progress, 0, |_| false).await?.problems;
@@ -42,191 +57,233 @@ impl Run {
         Err(Error::Undecided(format!("clients cannot write before the event: {}", self.view())))
     }
 
-    /// Starts clients that write this until their writes are read back.
+    /// Replaces the clients with ones that write this kind of data until their writes are read
+    /// back.
     pub(crate) async fn keep_writing(&self, data: Data) -> Result {
         self.stop_clients().await?;
         self.chosen.set(Some(data));
         self.start_clients().await
     }
 
-    /// Whether a scenario has started clients, and not only an event.
+    /// Whether a step of the scenario has started clients. Those of an event do not count.
     pub(crate) fn has_own_clients(&self) -> bool {
         self.chosen.get().is_some()
     }
 
-    /// What has become of the writes of the first shard's client, while it writes.
-    pub(crate) fn write_progress(
-        &self,
-    ) -> Option<watch::Receiver<crate::survival::traffic::Progress>> {
-        self.shards.borrow().first()?.writer.current.as_ref().map(|(_, writing)| writing.progress())
+    /// Returns the live write counts of the first shard's client, or `None` if it is not running.
+    pub(crate) fn write_progress(&self) -> Option<watch::Receiver<traffic::Progress>> {
+        let shards = self.shards.borrow();
+        let (_, writing) = shards.first()?.writer.current.as_ref()?;
+        Some(writing.progress())
     }
 
-    /// Stops the clients. Each shard keeps their writes.
+    /// Stops the clients, and stores their writes with each shard.
     pub(crate) async fn stop_clients(&self) -> Result {
         self.route.take();
-        let writers: Vec<Writer> = self
-            .shards
-            .borrow_mut()
-            .iter_mut()
-            .map(|shard| std::mem::take(&mut shard.writer))
-            .collect();
-        let ledgers = futures::future::try_join_all(writers.into_iter().map(Writer::stop)).await?;
-        self.shards
-            .borrow_mut()
-            .iter_mut()
-            .zip(ledgers)
-            .for_each(|(shard, ledger)| shard.during.extend(ledger));
+        let writers: Vec<Writer> =
+            self.shards.borrow_mut().iter_mut().map(|shard| mem::take(&mut shard.writer)).collect();
+        let ledgers = try_join_all(writers.into_iter().map(Writer::stop)).await?;
+
+        for (shard, ledger) in self.shards.borrow_mut().iter_mut().zip(ledgers) {
+            shard.during.extend(ledger);
+        }
         self.record_writes();
         Ok(())
     }
 
-    /// The writes made before the faults and, if wanted, those of the clients that have stopped. In
-    /// order.
+    /// Returns the writes made before the faults, in the order in which they were sent.
+    /// `with_clients` adds the writes of the clients that have stopped.
     pub(crate) fn ledger(&self, with_clients: bool) -> Ledger {
-        let mut all = Ledger::default();
+        let mut merged = Ledger::default();
         for shard in self.shards.borrow().iter() {
-            all.extend(shard.before.clone());
-            all.extend(if with_clients { shard.during.clone() } else { Ledger::default() });
+            merged.extend(shard.before.clone());
+            if with_clients {
+                merged.extend(shard.during.clone());
+            }
         }
-        all.writes.sort_by_key(|write| write.sent_unix_ns);
-        all
+        merged.writes.sort_by_key(|write| write.sent_unix_ns);
+        merged
     }
 
-    /// Gives each client the address that its route has in this view.
+    /// Starts a new client for each shard whose route leads to a new address in this view.
     pub(super) async fn point_clients(&self, view: &View) -> Result {
-        let count = self.shards.borrow().len();
-        for index in 0..count {
-            let endpoint = {
-                let shard = &mut self.shards.borrow_mut()[index];
-                let last = shard.writer.current.as_ref().and_then(|(_, writing)| writing.last());
-                if last.as_ref() != shard.writer.seen.as_ref().map(|(_, write)| write) {
-                    shard.writer.seen = last.map(|write| (view.at_ms, write));
-                }
-                let current = shard.writer.current.as_ref().map(|(endpoint, _)| endpoint);
-                self.address(shard, view)?.filter(|endpoint| Some(endpoint) != current)
-            };
-            if let Some(endpoint) = endpoint {
-                let infix = format!("in-flight-{}:", self.writers.replace(self.writers.get() + 1));
-                let workload = match self.chosen.get() {
-                    Some(data) => data
-                        .workload(&self.shards.borrow()[index], &infix)
-                        .per_second(SCENARIO_RATE),
-                    None => Workload {
-                        writers: 1,
-                        limits: LIMITS,
-                        ..Data::KEYS.workload(&self.shards.borrow()[index], &infix)
-                    }
-                    .per_second(RATE),
-                };
-                let writing = self.deployment.client.write(&endpoint, workload).await?;
-                self.shards.borrow_mut()[index].writer.replace(Some((endpoint, writing)));
-            }
+        let shard_count = self.shards.borrow().len();
+        for index in 0..shard_count {
+            note_latest_write(&mut self.shards.borrow_mut()[index].writer, view.at_ms);
+            let Some(endpoint) = self.new_client_endpoint(index, view)? else { continue };
+
+            let workload = self.next_client_workload(index);
+            let writing = self.deployment.client.write(&endpoint, workload).await?;
+            self.shards.borrow_mut()[index].writer.replace(Some((endpoint, writing)));
         }
         Ok(())
     }
 
-    /// The first client whose latest write since `since_ms` was not acknowledged by its shard's
-    /// master.
+    /// Returns the shard's address in this view, or `None` if its client should keep the address
+    /// that it has.
+    fn new_client_endpoint(&self, shard_index: usize, view: &View) -> Result<Option<Endpoint>> {
+        let shards = self.shards.borrow();
+        let shard = &shards[shard_index];
+        let current = shard.writer.current.as_ref().map(|(endpoint, _)| endpoint);
+        let address = self.address(shard, view)?;
+        Ok(address.filter(|endpoint| Some(endpoint) != current))
+    }
+
+    /// Returns the writes for a new client of the shard. Each client gets keys of its own.
+    fn next_client_workload(&self, shard_index: usize) -> Workload {
+        let number = self.writers.get();
+        self.writers.set(number + 1);
+        let infix = format!("in-flight-{number}:");
+
+        let shards = self.shards.borrow();
+        let shard = &shards[shard_index];
+        match self.chosen.get() {
+            Some(data) => data.workload(shard, &infix).per_second(SCENARIO_RATE),
+            None => {
+                let keys = Data::KEYS.workload(shard, &infix);
+                Workload { writers: 1, limits: LIMITS, ..keys }.per_second(EVENT_RATE)
+            }
+        }
+    }
+
+    /// Returns a problem for the first client whose latest write since `since_ms` was not
+    /// acknowledged by its shard's master.
     pub(super) fn client_problem(&self, view: &View, since_ms: u64) -> Option<Problem> {
         let route = self.route.borrow().as_ref()?.recorded();
         let masters = self.masters(view);
-        self.shards.borrow().iter().zip(masters).find_map(|(shard, master)| {
-            let is_master = |write: &Write| {
-                master.as_ref().is_some_and(|master: &Member| {
-                    write.run_id.is_none() || write.run_id.as_deref() == master.run_id.as_deref()
-                })
-            };
-            let error = match shard
-                .writer
-                .seen
-                .as_ref()
-                .filter(|(at, _)| *at >= since_ms)
-                .map(|(_, write)| (write, &write.fate))
-            {
-                Some((write, Fate::Acknowledged)) if is_master(write) => return None,
-                Some((_, Fate::Acknowledged)) => "their writes go to another Redis than the master",
-                Some((_, Fate::Refused { reason } | Fate::Unknown { reason })) => reason,
-                None => "no answer",
-            };
-            Some(Problem::of(
-                ProblemKind::ClientsFail,
-                &shard.master,
-                format!("clients cannot write through {route}: {error}"),
-            ))
-        })
+
+        for (shard, master) in self.shards.borrow().iter().zip(masters) {
+            if let Some(error) = write_error(shard, master.as_ref(), since_ms) {
+                let text = format!("clients cannot write through {route}: {error}");
+                return Some(Problem::of(ProblemKind::ClientsFail, &shard.master, text));
+            }
+        }
+        None
     }
 
     /// Adds the writes of the clients that have stopped to the observation.
     pub(super) fn record_writes(&self) {
-        for (recorded, live) in
-            self.observation.borrow_mut().shards.iter_mut().zip(self.shards.borrow().iter())
-        {
+        let mut observation = self.observation.borrow_mut();
+        let shards = self.shards.borrow();
+        for (recorded, live) in observation.shards.iter_mut().zip(shards.iter()) {
             recorded.writes =
                 summarise(&live.during.writes, &live.lost, |unix_ns| self.at_ms(unix_ns));
         }
     }
 
-    /// A time of the clients' clock as a time of the observation.
+    /// Converts a time on the clients' clock to milliseconds since the run began.
     pub(crate) fn at_ms(&self, unix_ns: u64) -> u64 {
-        let since_start =
-            (SystemTime::UNIX_EPOCH + Duration::from_nanos(unix_ns)).duration_since(self.began);
-        u64::try_from(since_start.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
+        let time = SystemTime::UNIX_EPOCH + Duration::from_nanos(unix_ns);
+        let since_start = time.duration_since(self.began).unwrap_or_default();
+        u64::try_from(since_start.as_millis()).unwrap_or(u64::MAX)
     }
 }
 
-/// Groups consecutive writes by outcome. An answer such as NOGROUP is neither a write nor a
-/// failure: only the wait for it counts.
+/// If the client has made a write since the last poll, stores it with the time of this poll.
+fn note_latest_write(writer: &mut Writer, at_ms: u64) {
+    let latest = writer.current.as_ref().and_then(|(_, writing)| writing.last());
+    let noted = writer.seen.as_ref().map(|(_, write)| write);
+    if latest.as_ref() != noted {
+        writer.seen = latest.map(|write| (at_ms, write));
+    }
+}
+
+/// Returns why the shard's client cannot write, or `None` if `master` has acknowledged its latest
+/// write. A write that was seen before `since_ms` does not count.
+fn write_error<'s>(
+    shard: &'s LiveShard,
+    master: Option<&Member>,
+    since_ms: u64,
+) -> Option<&'s str> {
+    let write = match &shard.writer.seen {
+        Some((seen_ms, write)) if *seen_ms >= since_ms => write,
+        _ => return Some("no answer"),
+    };
+
+    match &write.fate {
+        Fate::Acknowledged if master.is_some_and(|master| may_have_answered(master, write)) => None,
+        Fate::Acknowledged => Some("their writes go to another Redis than the master"),
+        Fate::Refused { reason } | Fate::Unknown { reason } => Some(reason.as_str()),
+    }
+}
+
+/// Whether this member answered the write, or it is not known which Redis did.
+fn may_have_answered(member: &Member, write: &Write) -> bool {
+    write.run_id.is_none() || write.run_id.as_deref() == member.run_id.as_deref()
+}
+
+/// Groups consecutive writes that have the same outcome and the same server.
+///
+/// `lost` holds the answer times of the acknowledged writes that were missing at the end. An answer
+/// such as NOGROUP is neither a write nor a failure: only the wait for it counts.
 fn summarise(writes: &[Write], lost: &BTreeSet<u64>, to_ms: impl Fn(u64) -> u64) -> Vec<Writes> {
     let mut writes: Vec<&Write> = writes.iter().collect();
     // With several connections, answers come in another order than the writes were sent.
     writes.sort_by_key(
         |write| if write.is_missed() { write.sent_unix_ns } else { write.answered_unix_ns },
     );
-    let (mut groups, mut acknowledged_ms, mut first_sent_ms) = (Vec::<Writes>::new(), 0, u64::MAX);
+
+    let mut groups: Vec<Writes> = Vec::new();
+    let mut last_acknowledged_ms: u64 = 0;
+    // When the first of the directly preceding requests with an answer such as NOGROUP was sent.
+    let mut skipped_since_ms: Option<u64> = None;
     for write in writes {
-        let sent_ms =
-            std::mem::replace(&mut first_sent_ms, u64::MAX).min(to_ms(write.sent_unix_ns));
+        let mut sent_ms = to_ms(write.sent_unix_ns);
+        if let Some(earlier_ms) = skipped_since_ms.take() {
+            sent_ms = sent_ms.min(earlier_ms);
+        }
         if !write.is_acknowledged() && !write.is_missed() {
-            first_sent_ms = sent_ms;
+            skipped_since_ms = Some(sent_ms);
             continue;
         }
-        let at_ms = to_ms(write.answered_unix_ns);
-        let since_ms = write
-            .is_acknowledged()
-            .then(|| std::mem::replace(&mut acknowledged_ms, at_ms).max(sent_ms));
-        let waits = Vec::from_iter(
-            since_ms.filter(|since_ms| since_ms + WAIT_MS <= at_ms).map(|since_ms| since_ms..at_ms),
-        );
-        let (outcome, server) = match &write.fate {
-            Fate::Acknowledged if lost.contains(&write.answered_unix_ns) => {
-                (WriteOutcome::Lost, write.run_id.as_deref())
+
+        let answered_ms = to_ms(write.answered_unix_ns);
+        let mut waits = Vec::new();
+        if write.is_acknowledged() {
+            let waiting_since_ms = last_acknowledged_ms.max(sent_ms);
+            if waiting_since_ms + WAIT_MS <= answered_ms {
+                waits.push(waiting_since_ms..answered_ms);
             }
-            Fate::Acknowledged => (WriteOutcome::Acknowledged, write.run_id.as_deref()),
-            Fate::Refused { reason } | Fate::Unknown { reason } => {
-                (WriteOutcome::Failed(reason.clone()), None)
-            }
-        };
-        match groups.last_mut() {
-            Some(last)
-                if last.server.as_deref() == server
-                    && std::mem::discriminant(&last.outcome)
-                        == std::mem::discriminant(&outcome) =>
-            {
-                (last.until_ms, last.count, last.outcome) =
-                    (at_ms.max(last.until_ms), last.count + 1, outcome);
-                last.waits.extend(waits);
-            }
-            _ => groups.push(Writes {
-                from_ms: at_ms,
-                until_ms: at_ms,
-                count: 1,
-                outcome,
-                server: server.map(Into::into),
-                waits,
-            }),
+            last_acknowledged_ms = answered_ms;
         }
+
+        let single = group_of_one(write, answered_ms, waits, lost);
+        append_or_merge(&mut groups, single);
     }
     groups
+}
+
+fn group_of_one(
+    write: &Write,
+    answered_ms: u64,
+    waits: Vec<Range<u64>>,
+    lost: &BTreeSet<u64>,
+) -> Writes {
+    let outcome = match &write.fate {
+        Fate::Acknowledged if lost.contains(&write.answered_unix_ns) => WriteOutcome::Lost,
+        Fate::Acknowledged => WriteOutcome::Acknowledged,
+        Fate::Refused { reason } | Fate::Unknown { reason } => WriteOutcome::Failed(reason.clone()),
+    };
+    let server =
+        if write.is_acknowledged() { write.run_id.as_deref().map(str::to_owned) } else { None };
+    Writes { from_ms: answered_ms, until_ms: answered_ms, count: 1, outcome, server, waits }
+}
+
+/// Merges `next` into the last group if both have the same server and the same kind of outcome.
+/// Otherwise `next` starts a new group.
+fn append_or_merge(groups: &mut Vec<Writes>, next: Writes) {
+    if let Some(last) = groups.last_mut()
+        && last.server == next.server
+        && mem::discriminant(&last.outcome) == mem::discriminant(&next.outcome)
+    {
+        last.until_ms = last.until_ms.max(next.until_ms);
+        last.count += next.count;
+        // A group of failed writes keeps the last error.
+        last.outcome = next.outcome;
+        last.waits.extend(next.waits);
+    } else {
+        groups.push(next);
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
 //! Waits for the manifests to form a Redis Cluster, and forms it as an administrator would if they
 //! do not.
+//!
+//! A "set-up" is a workload that forms the cluster, usually a Job that runs
+//! `redis-cli --cluster create`. A set-up that gave up before all nodes were up is run again.
 
 use super::{
     Run,
@@ -7,7 +10,7 @@ use super::{
 };
 use crate::{
     base::wait::Poll,
-    manifest::{Object, roles::Volume},
+    manifest::{Object, ObjectKey, roles::Volume},
     survival::{
         Error, Result,
         observation::{EarlyStart, Log, Settling},
@@ -20,57 +23,70 @@ use std::collections::BTreeMap;
 
 /// How long a Job or script may take to form the cluster once all pods are up. The usual ones sleep
 /// for up to a minute first.
-const FORMING_MS: u64 = 90_000;
+const FORMING_TIMEOUT_MS: u64 = 90_000;
+/// A Redis Cluster needs at least this many masters.
+const MIN_MASTERS: usize = 3;
 /// From this many nodes on, every master gets a replica, as with `--cluster-replicas 1`.
-const WITH_REPLICAS: usize = 6;
+const MIN_NODES_WITH_REPLICAS: usize = 6;
 
-/// How a cluster came to be.
+/// How a cluster was formed.
 #[derive(Clone, Debug)]
 pub(super) enum Forming {
-    /// With the set-ups that had to run again once the nodes were up.
+    /// The manifests formed it. Lists the set-ups that had to run again once the nodes were up.
     ByManifests(Vec<EarlyStart>),
+    /// The test formed it. Holds the set-up that failed to do so, if there is one.
     ByRun(Option<FailedSetup>),
 }
 
+/// Returns the number of slots for which this node knows a master.
 fn known_slots(redis: &Redis) -> usize {
-    redis
-        .cluster
-        .iter()
-        .flat_map(|node| &node.slots)
-        .map(|(first, last)| usize::from(last - first) + 1)
-        .sum()
+    let ranges = redis.cluster.iter().flat_map(|node| &node.slots);
+    ranges.map(|(first, last)| usize::from(last - first) + 1).sum()
 }
 
+/// Whether any slot is assigned, so that forming has at least begun.
 fn has_slots(nodes: &[Member]) -> bool {
     nodes.iter().filter_map(Member::redis).any(|redis| known_slots(redis) > 0)
 }
 
 /// Whether each node has its role, and knows a master for every slot.
 fn is_formed(nodes: &[Member]) -> bool {
-    let has_role = |redis: &Redis| {
-        redis.follows.is_some() || redis.myself().is_some_and(|node| !node.slots.is_empty())
-    };
     nodes
         .iter()
         .filter_map(Member::redis)
         .all(|redis| has_role(redis) && known_slots(redis) == SLOTS)
 }
 
+/// Whether the node is a replica, or a master with slots.
+fn has_role(redis: &Redis) -> bool {
+    redis.follows.is_some() || redis.myself().is_some_and(|node| !node.slots.is_empty())
+}
+
+/// Whether `member` lists the node with this id in its `CLUSTER NODES`.
+fn knows_node(view: &View, member: &Member, node_id: &str) -> bool {
+    view.redis()
+        .filter(|(current, _)| current.uid == member.uid)
+        .flat_map(|(_, redis)| &redis.cluster)
+        .any(|node| node.id == node_id)
+}
+
 impl Run {
-    /// Returns whether the Redis under test is in cluster mode.
+    /// Makes sure that the cluster is formed, and records how. Returns `false`, and does nothing,
+    /// if the Redis under test is not in cluster mode.
     pub(super) async fn form_cluster(&self, started: &Settling) -> Result<bool> {
         let nodes = self.cluster_nodes(&started.view);
         if !nodes.iter().any(|node| self.deployment.servers[0].runs(node)) {
             return Ok(false);
         }
 
-        let id = nodes.into_iter().filter_map(|node| node.run_id).min().unwrap_or_default();
+        // Scenarios may share a deployment, and only the first of them forms the cluster.
+        let cluster_id = nodes.into_iter().filter_map(|node| node.run_id).min().unwrap_or_default();
         let mut interventions = self.plan.interventions.lock().await;
-        let forming = match interventions.clusters.get(&id) {
+        let forming = match interventions.clusters.get(&cluster_id) {
             Some(known) => known.clone(),
             None => self.await_or_form().await?,
         };
-        interventions.clusters.insert(id, forming.clone());
+        interventions.clusters.insert(cluster_id, forming.clone());
         // The latest view decides which workloads belong to this cluster.
         self.poll().await?;
 
@@ -86,8 +102,8 @@ impl Run {
         Ok(true)
     }
 
-    /// Runs the set-up of a Compose Cluster again, as `up` does, if `down` has removed the nodes'
-    /// data. `before` is the view from before `down`.
+    /// If `docker compose down` has removed the data of a cluster's nodes, runs the set-up again,
+    /// as `docker compose up` does. `before` is the view from before `down`.
     pub(in crate::survival) async fn form_again_after_down(&self, before: &View) -> Result {
         let old_nodes = self.cluster_nodes(before);
         let keeps_data = matches!(self.plan.redis.data.volume, Volume::Claim { .. });
@@ -106,12 +122,13 @@ impl Run {
         for setup in setups.into_iter().filter(|setup| self.plan.can_run(setup)) {
             self.run_again(setup).await?;
         }
-        self.await_or_form().await.map(drop)
+        self.await_or_form().await?;
+        Ok(())
     }
 
-    /// Waits for a new pod in place of each node, and returns those that have come in time.
+    /// Waits for a new pod in place of each node. Returns the new nodes that started in time.
     async fn await_replacements(&self, old_nodes: &[Member]) -> Result<Vec<Member>> {
-        let until = self.deployment.now_ms() + FORMING_MS;
+        let until = self.deployment.now_ms() + FORMING_TIMEOUT_MS;
         self.watch(async |view| {
             let mut nodes = self.cluster_nodes(view);
             nodes.retain(|node| old_nodes.iter().all(|old| old.uid != node.uid));
@@ -123,100 +140,76 @@ impl Run {
         .await
     }
 
+    /// Returns the members that are in cluster mode and belong to the cluster under test.
     fn cluster_nodes(&self, view: &View) -> Vec<Member> {
-        // A cluster needs three masters, so a smaller workload is one part of a cluster of several
-        // workloads.
-        let is_part = self.expected.pods[0].2 < 3;
-        let nodes =
-            view.redis().filter(|(_, redis)| !redis.cluster.is_empty()).map(|(member, _)| member);
-        nodes.filter(|member| is_part || self.deployment.servers[0].runs(member)).cloned().collect()
+        // A workload that is too small for a cluster is one part of a cluster of several workloads.
+        let (_, _, pod_count) = &self.expected.pods[0];
+        let spans_workloads = *pod_count < MIN_MASTERS;
+
+        let mut nodes = Vec::new();
+        for (member, redis) in view.redis() {
+            let belongs = spans_workloads || self.deployment.servers[0].runs(member);
+            if belongs && !redis.cluster.is_empty() {
+                nodes.push(member.clone());
+            }
+        }
+        nodes
     }
 
+    /// Gives the manifests their chance to form the cluster. If they assign no slot, forms it.
     async fn await_or_form(&self) -> Result<Forming> {
         let mut setups = setup::workloads(&self.plan.set, &self.plan.roles);
-        let by_pods = setups.is_empty() && setup::may_be_in_pods(&self.plan.set);
+        let pods_may_form = setups.is_empty() && setup::may_be_in_pods(&self.plan.set);
         setups.retain(|setup| self.plan.can_run(setup));
 
-        let too_early = self.await_setups(&setups, by_pods).await?;
+        let too_early = self.await_setups(&setups, pods_may_form).await?;
         let mut early_starts = Vec::new();
         if !too_early.is_empty() && !has_slots(&self.cluster_nodes(&self.poll().await?)) {
             self.await_dns().await?;
             for setup in too_early {
                 early_starts.push(self.run_again(setup).await?);
             }
-            self.await_setups(&setups, by_pods).await?;
+            self.await_setups(&setups, pods_may_form).await?;
         }
 
         let nodes = self.cluster_nodes(&self.poll().await?);
         if has_slots(&nodes) {
             return Ok(Forming::ByManifests(early_starts));
         }
+
         let failed = self.first_failure(&setups).await?.or_else(|| self.failure_in_server_pods());
-        self.join(&nodes).await?;
+        self.create_cluster(&nodes).await?;
 
         let until = self.deployment.now_ms() + self.timeouts.slack;
         self.watch(async |view| {
-            let is_done = is_formed(&self.cluster_nodes(view)) || view.at_ms > until;
-            Ok(if is_done {
-                Poll::Ready(Forming::ByRun(failed.clone()))
-            } else {
-                self.awaiting("the cluster nodes to meet", until)
-            })
+            if is_formed(&self.cluster_nodes(view)) || view.at_ms > until {
+                return Ok(Poll::Ready(()));
+            }
+            Ok(self.awaiting("the cluster nodes to meet", until))
         })
-        .await
+        .await?;
+        Ok(Forming::ByRun(failed))
     }
 
-    /// Waits until the cluster is formed, or each set-up has failed with all nodes up. Returns
-    /// those that gave up before that.
+    /// Waits until the cluster is formed, or until each set-up has failed while all nodes were up.
+    /// Returns the set-ups that gave up before the nodes were up.
     async fn await_setups<'s>(
         &self,
         setups: &[&'s Object],
-        by_pods: bool,
+        pods_may_form: bool,
     ) -> Result<Vec<&'s Object>> {
-        let reachable_ms = self.deployment.now_ms() + self.timeouts.dns();
-        let mut until = self.deployment.now_ms() + FORMING_MS;
-        // By set-up, the attempts that began while a node may have been out of reach.
-        let mut early_attempts = BTreeMap::new();
-
-        self.watch(async |view| {
-            let nodes = self.cluster_nodes(view);
-            // The replicas follow within seconds, even if the set-up keeps running.
-            if has_slots(&nodes) {
-                until = until.min(view.at_ms + self.timeouts.slack);
-            }
-
-            let mut is_forming = by_pods && !is_formed(&nodes);
-            let mut too_early = Vec::new();
-            for &setup in setups {
-                let Some(attempts) = Attempts::of(self.target(), setup).await? else { continue };
-                let early = early_attempts.entry(setup.key()).or_insert(attempts.begun);
-                if view.at_ms <= reachable_ms {
-                    *early = attempts.begun;
-                }
-
-                let has_had_its_chance = attempts.ended > *early;
-                if attempts.is_over && !has_had_its_chance {
-                    too_early.push(setup);
-                }
-                // A Job may go on to create users or data. Anything else may be restarted, and so
-                // never end.
-                let has_work = if has_slots(&nodes) {
-                    !is_formed(&nodes) || setup.kind() == "Job"
-                } else {
-                    !has_had_its_chance || attempts.may_still_succeed(self.target(), setup).await
-                };
-                is_forming |= has_work && !attempts.is_over;
-            }
-            Ok(if is_forming && view.at_ms < until {
-                self.awaiting("the manifests to form the cluster", until)
-            } else {
-                Poll::Ready(too_early)
-            })
-        })
-        .await
+        let mut setup_watch = SetupWatch {
+            run: self,
+            setups,
+            pods_may_form,
+            reachable_from_ms: self.deployment.now_ms() + self.timeouts.dns(),
+            deadline_ms: self.deployment.now_ms() + FORMING_TIMEOUT_MS,
+            early_attempts: BTreeMap::new(),
+        };
+        self.watch(async |view| setup_watch.poll(view).await).await
     }
 
-    /// Applies a set-up again, as its owner does once the nodes are up.
+    /// Deletes a set-up and applies it again, as its owner would once the nodes are up.
     async fn run_again(&self, setup: &Object) -> Result<EarlyStart> {
         let key = setup.key();
         let log = self.first_failure(&[setup]).await?.map(|failed| failed.log).unwrap_or_default();
@@ -227,7 +220,7 @@ impl Run {
         Ok(self.early_start(&key, log))
     }
 
-    /// How the first of the set-ups that was started has failed.
+    /// Returns the failure of the first set-up that has been started, or `None` if none has.
     async fn first_failure(&self, setups: &[&Object]) -> Result<Option<FailedSetup>> {
         for setup in setups {
             if let Some(attempts) = Attempts::of(self.target(), setup).await? {
@@ -237,77 +230,157 @@ impl Run {
         Ok(None)
     }
 
-    /// The log of such a set-up is mixed with that of the server, so it does not show whose fault
-    /// that is.
+    /// Returns a failure for a set-up that runs inside the Redis pods, if there is one. Its log is
+    /// left out: it is mixed with the log of Redis, so it does not show which of the two failed.
     fn failure_in_server_pods(&self) -> Option<FailedSetup> {
         let workload = setup::in_server_pods(&self.plan.set, &self.plan.roles)
             .filter(|workload| self.plan.can_run(workload))?;
         Some(FailedSetup { name: workload.name().to_owned(), log: Log::default(), exit_code: None })
     }
 
-    /// Does what `redis-cli --cluster create` does.
-    async fn join(&self, nodes: &[Member]) -> Result {
+    /// Forms a cluster from these nodes, as `redis-cli --cluster create` does.
+    async fn create_cluster(&self, nodes: &[Member]) -> Result {
         let has_replicas =
-            nodes.len() >= WITH_REPLICAS && !setup::asks_for_masters_only(&self.plan.set);
-        let (masters, replicas) =
-            nodes.split_at(if has_replicas { nodes.len() / 2 } else { nodes.len() });
+            nodes.len() >= MIN_NODES_WITH_REPLICAS && !setup::asks_for_masters_only(&self.plan.set);
+        let master_count = if has_replicas { nodes.len() / 2 } else { nodes.len() };
+        let (masters, replicas) = nodes.split_at(master_count);
+
+        self.assign_slots(masters).await?;
+        self.assign_epochs(nodes).await?;
+        self.introduce_nodes(nodes).await?;
+        self.attach_cluster_replicas(masters, replicas).await
+    }
+
+    /// Divides the slots evenly among the masters.
+    async fn assign_slots(&self, masters: &[Member]) -> Result {
         for (index, master) in masters.iter().enumerate() {
-            let slots = (SLOTS * index / masters.len()..SLOTS * (index + 1) / masters.len())
-                .map(|slot| slot.to_string());
-            self.cluster_command(master, "ADDSLOTS", slots.collect()).await?;
+            let start = SLOTS * index / masters.len();
+            let end = SLOTS * (index + 1) / masters.len();
+            let slots: Vec<String> = (start..end).map(|slot| slot.to_string()).collect();
+            self.cluster_command(master, "ADDSLOTS", &slots).await?;
         }
-        // Masters with the same epoch raise it after they have met. A replica that misses that gets
-        // no votes.
-        for (epoch, node) in (1..).zip(nodes) {
-            let words = ["CLUSTER", "SET-CONFIG-EPOCH", &u32::to_string(&epoch)];
-            // A node that has met another one refuses; the wait for a healthy cluster covers it.
+        Ok(())
+    }
+
+    /// Gives each node its own config epoch. Masters with the same epoch raise it after they have
+    /// met, and a replica that misses this gets no votes.
+    async fn assign_epochs(&self, nodes: &[Member]) -> Result {
+        for (index, node) in nodes.iter().enumerate() {
+            let epoch = (index + 1).to_string();
+            let words = ["CLUSTER", "SET-CONFIG-EPOCH", epoch.as_str()];
+            // The answer is ignored. A node that has met another one refuses, and the wait for a
+            // healthy cluster covers that case.
             self.deployment.client.command(&self.deployment.endpoint(node)?, &words).await?;
         }
+        Ok(())
+    }
+
+    /// Makes each pair of nodes meet.
+    async fn introduce_nodes(&self, nodes: &[Member]) -> Result {
         for (index, node) in nodes.iter().enumerate() {
             for other in &nodes[..index] {
-                self.cluster_command(
-                    node,
-                    "MEET",
-                    vec![other.ip.clone(), self.deployment.endpoint(other)?.port.to_string()],
-                )
-                .await?;
-            }
-        }
-        let until = self.deployment.now_ms() + self.timeouts.slack;
-        for (replica, master) in replicas.iter().zip(masters.iter().cycle()) {
-            let id = master
-                .redis()
-                .and_then(|redis| redis.myself())
-                .map(|node| node.id.clone())
-                .unwrap_or_default();
-            let have_met = self.watch(async |view| {
-                let knows = view.redis().any(|(member, redis)| {
-                    member.uid == replica.uid && redis.cluster.iter().any(|node| node.id == id)
-                });
-                Ok(if knows || view.at_ms > until {
-                    Poll::Ready(knows)
-                } else {
-                    self.awaiting("the cluster nodes to meet", until)
-                })
-            });
-            // Nodes that cannot meet are reported as a split cluster.
-            if have_met.await? {
-                self.cluster_command(replica, "REPLICATE", vec![id]).await?;
+                let port = self.deployment.endpoint(other)?.port;
+                self.cluster_command(node, "MEET", &[other.ip.clone(), port.to_string()]).await?;
             }
         }
         Ok(())
     }
 
-    async fn cluster_command(&self, node: &Member, name: &str, arguments: Vec<String>) -> Result {
-        let words: Vec<&str> =
-            ["CLUSTER", name].into_iter().chain(arguments.iter().map(String::as_str)).collect();
-        match self.deployment.client.command(&self.deployment.endpoint(node)?, &words).await?.answer
-        {
+    /// Assigns the replicas to the masters in turn, each as soon as it knows its master.
+    async fn attach_cluster_replicas(&self, masters: &[Member], replicas: &[Member]) -> Result {
+        let until = self.deployment.now_ms() + self.timeouts.slack;
+        for (replica, master) in replicas.iter().zip(masters.iter().cycle()) {
+            let master_node = master.redis().and_then(Redis::myself);
+            let master_id = master_node.map(|node| node.id.clone()).unwrap_or_default();
+
+            // Nodes that cannot meet are reported as a split cluster.
+            if self.await_known_node(replica, &master_id, until).await? {
+                self.cluster_command(replica, "REPLICATE", &[master_id]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until `member` knows the node with this id. Returns whether that happened in time.
+    async fn await_known_node(&self, member: &Member, node_id: &str, until: u64) -> Result<bool> {
+        self.watch(async |view| {
+            let is_known = knows_node(view, member, node_id);
+            if is_known || view.at_ms > until {
+                return Ok(Poll::Ready(is_known));
+            }
+            Ok(self.awaiting("the cluster nodes to meet", until))
+        })
+        .await
+    }
+
+    /// Runs a subcommand of `CLUSTER` on the node, and fails unless it succeeds.
+    async fn cluster_command(&self, node: &Member, name: &str, arguments: &[String]) -> Result {
+        let mut words = vec!["CLUSTER", name];
+        words.extend(arguments.iter().map(String::as_str));
+
+        let endpoint = self.deployment.endpoint(node)?;
+        let reply = self.deployment.client.command(&endpoint, &words).await?;
+        match reply.answer {
             Answer::Value(_) => Ok(()),
             Answer::Refused(why) | Answer::Unknown(why) => Err(Error::Untested(format!(
                 "the manifests form no cluster, and CLUSTER {name} fails on {}: {why}",
                 node.pod
             ))),
         }
+    }
+}
+
+/// The state of one wait for the set-ups to form the cluster.
+struct SetupWatch<'w, 's> {
+    run: &'w Run,
+    setups: &'w [&'s Object],
+    /// Whether the Redis pods may form the cluster themselves, without a set-up.
+    pods_may_form: bool,
+    /// Until this time, the name of a node may still fail to resolve.
+    reachable_from_ms: u64,
+    deadline_ms: u64,
+    /// By set-up, the number of attempts that began while a node may have been unreachable.
+    early_attempts: BTreeMap<ObjectKey, u64>,
+}
+
+impl<'s> SetupWatch<'_, 's> {
+    /// Returns `Ready` when nothing works on the cluster any more, or at the deadline. The result
+    /// lists the set-ups that gave up too early.
+    async fn poll(&mut self, view: &View) -> Result<Poll<Vec<&'s Object>>> {
+        let run = self.run;
+        let nodes = run.cluster_nodes(view);
+        // The replicas follow within seconds, even if the set-up keeps running.
+        if has_slots(&nodes) {
+            self.deadline_ms = self.deadline_ms.min(view.at_ms + run.timeouts.slack);
+        }
+
+        let mut is_forming = self.pods_may_form && !is_formed(&nodes);
+        let mut too_early = Vec::new();
+        for &setup in self.setups {
+            let Some(attempts) = Attempts::of(run.target(), setup).await? else { continue };
+            let early_attempts = self.early_attempts.entry(setup.key()).or_insert(attempts.begun);
+            if view.at_ms <= self.reachable_from_ms {
+                *early_attempts = attempts.begun;
+            }
+
+            let has_had_its_chance = attempts.ended > *early_attempts;
+            if attempts.is_over && !has_had_its_chance {
+                too_early.push(setup);
+            }
+
+            // A Job may go on to create users or data. Any other workload may be restarted, and so
+            // never end.
+            let has_work = if has_slots(&nodes) {
+                !is_formed(&nodes) || setup.kind() == "Job"
+            } else {
+                !has_had_its_chance || attempts.may_still_succeed(run.target(), setup).await
+            };
+            is_forming |= has_work && !attempts.is_over;
+        }
+
+        if is_forming && view.at_ms < self.deadline_ms {
+            return Ok(run.awaiting("the manifests to form the cluster", self.deadline_ms));
+        }
+        Ok(Poll::Ready(too_early))
     }
 }

@@ -1,4 +1,4 @@
-//! Reads how often Redis has run and refused each command.
+//! Reads how often Redis has run and refused each command, from `INFO commandstats`.
 
 use super::Run;
 use crate::survival::Result;
@@ -7,50 +7,62 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CallCount {
     pub(crate) succeeded: u64,
-    /// Always 0 before Redis 6.2.
+    /// The calls that failed or were rejected. Always 0 before Redis 6.2.
     pub(crate) failed: u64,
 }
 
-/// The sums of all Redis, by the name of the command in lower case.
+/// The call counts of each command, summed over all Redis of the deployment.
 #[derive(Debug, Default)]
 pub(crate) struct CommandStats {
+    /// The processes that were asked. A restart changes the id and resets the counts.
     run_ids: Vec<Option<String>>,
+    /// The keys are command names in lower case.
     counts: BTreeMap<String, CallCount>,
 }
 
 impl CommandStats {
+    /// Adds the counts in the output of `INFO commandstats`. Its lines look like
+    /// `cmdstat_config|get:calls=5,failed_calls=1`.
     fn add(&mut self, info: &str) {
-        for (name, fields) in
-            info.lines().filter_map(|line| line.strip_prefix("cmdstat_")?.split_once(':'))
-        {
-            let field = |name: &str| {
-                fields
-                    .split(',')
-                    .find_map(|field| field.strip_prefix(name)?.parse::<u64>().ok())
-                    .unwrap_or(0)
-            };
-            let count =
-                self.counts.entry(name.split('|').next().unwrap_or(name).to_owned()).or_default();
-            count.succeeded += field("calls=").saturating_sub(field("failed_calls="));
-            count.failed += field("failed_calls=") + field("rejected_calls=");
+        for line in info.lines() {
+            let Some(stats) = line.strip_prefix("cmdstat_") else { continue };
+            let Some((name, fields)) = stats.split_once(':') else { continue };
+            let calls = field_value(fields, "calls=");
+            let failed = field_value(fields, "failed_calls=");
+            let rejected = field_value(fields, "rejected_calls=");
+
+            // A subcommand counts for its command.
+            let command = name.split('|').next().unwrap_or(name);
+            let count = self.counts.entry(command.to_owned()).or_default();
+            count.succeeded += calls.saturating_sub(failed);
+            count.failed += failed + rejected;
         }
     }
 
-    /// The calls of one command since an earlier reading; `None` if a restart or a reset has taken
-    /// its counts.
+    /// Returns the calls of one command since an earlier reading, or `None` if a restart or a reset
+    /// has cleared its counts.
     pub(crate) fn since(&self, earlier: &Self, command: &str) -> Option<CallCount> {
-        let [old, new] =
-            [earlier, self].map(|stats| stats.counts.get(command).copied().unwrap_or_default());
-        let count = CallCount {
+        if self.run_ids != earlier.run_ids {
+            return None;
+        }
+
+        let old = earlier.counts.get(command).copied().unwrap_or_default();
+        let new = self.counts.get(command).copied().unwrap_or_default();
+        Some(CallCount {
             succeeded: new.succeeded.checked_sub(old.succeeded)?,
             failed: new.failed.checked_sub(old.failed)?,
-        };
-        (self.run_ids == earlier.run_ids).then_some(count)
+        })
     }
 }
 
+/// Returns the number after `prefix` in a comma-separated list of fields, or 0 if there is none.
+fn field_value(fields: &str, prefix: &str) -> u64 {
+    fields.split(',').find_map(|field| field.strip_prefix(prefix)?.parse::<u64>().ok()).unwrap_or(0)
+}
+
 impl Run {
-    /// `None` if a Redis is held by a fault, or does not answer `INFO`.
+    /// Reads the current counts. Returns `None` if a fault keeps a Redis down, or if a Redis does
+    /// not answer `INFO`.
     pub(crate) async fn command_stats(&self) -> Result<Option<CommandStats>> {
         let view = self.poll().await?;
         if self.has_lasting_fault() || view.redis().count() < self.expected_pods(false) {

@@ -1,5 +1,7 @@
-//! Tries the connection of each application with its address, its login and its labels. No
-//! application runs.
+//! Tests whether the applications in the manifests could connect to Redis.
+//!
+//! No application is started. A test client uses the address and the login of each connection
+//! instead. Where network policies apply, that client runs in a pod with the application's labels.
 
 use super::Run;
 use crate::{
@@ -12,52 +14,445 @@ use crate::{
         Result,
         observation::{Attempt, Reach},
         traffic::{Answer, Client, Endpoint, Limits, NOBODYS, is_unresolved, was_not_sent},
+        view::View,
     },
     targets::{Capability, ContainerRef, TargetError},
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// A policy drops packets, so a connection that is not open by then is blocked.
+/// A network policy drops packets, so a connection that is not open in this time is blocked.
 const LIMITS: Limits = Limits { connect_ms: 1500, answer_ms: 3000 };
-/// A hook may still be creating users, and a network plugin may not know a new pod yet.
+/// How long a result may still change. A hook may still be creating users, and a network plugin may
+/// not know a new pod yet.
 const SETTLING_MS: u64 = 3000;
-const AT_ONCE: usize = 32;
-/// New connections to a Service of several pods. One replica beside the master is missed once in a
-/// million runs.
-const SAMPLES: usize = 20;
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum number of client pods that start, or of connections that are tried, at once.
+const MAX_CONCURRENT: usize = 32;
+/// The number of connections made to a Service with several pods. With one replica beside the
+/// master, the replica is missed once in a million runs.
+const SERVICE_SAMPLES: usize = 20;
 /// Errors of a Redis that has accepted the connection and the login.
-const REACHED: [&str; 8] =
+const ERRORS_AFTER_LOGIN: [&str; 8] =
     ["NOPERM", "MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "OOM", "MISCONF", "NOREPLICAS"];
 
-type Outcome = (Reach, Option<String>);
+/// Identifies the client pods that network policies treat alike. See [`Dial::pod`].
+type PolicyClass = (String, Vec<bool>);
 
-fn classify(answer: &Answer) -> Outcome {
-    let (Answer::Refused(error) | Answer::Unknown(error)) = answer else {
-        return (Reach::Works, None);
-    };
-    let has = |words: &[&str]| words.iter().any(|word| error.contains(word));
-    let reach = match () {
-        () if has(&["without any password configured", "no password is set"]) => {
-            Reach::NeedlessPassword
-        }
-        () if has(&["NOAUTH", "WRONGPASS", "invalid password"]) => Reach::LoginRefused,
-        () if error.starts_with("READONLY") => Reach::ReadOnly,
-        () if REACHED.iter().any(|code| error.starts_with(code)) && !has(&["'select'"]) => {
-            return (Reach::Works, None);
-        }
-        () if is_unresolved(error) => Reach::Unresolved,
-        () if was_not_sent(error)
-            || matches!(answer, Answer::Unknown(_))
-            || error.starts_with("LOADING") =>
-        {
-            Reach::Unreachable
-        }
-        () => Reach::Refused,
-    };
-    (reach, Some(error.clone()))
+/// A pod with an application's labels, and the test client that runs in it.
+struct LabelledClient {
+    pod: ObjectKey,
+    client: Client,
 }
 
+/// A connection for which an attempt is to be recorded.
+struct SelectedConnection<'c> {
+    /// The position in the list of all connections.
+    index: usize,
+    connection: &'c Connection,
+    plan: DialPlan<'c>,
+}
+
+/// Whether and how a connection is tried.
+enum DialPlan<'c> {
+    /// There is one endpoint for each host that the application may use.
+    Try { dial: &'c Dial, endpoints: Vec<Endpoint> },
+    /// The manifests show how to connect, but that cannot be tried here, for this reason.
+    Impossible(&'static str),
+    /// The manifests do not give enough to try the connection.
+    NoDial,
+}
+
+/// The result of trying a connection.
+struct DialOutcome {
+    reach: Reach,
+    /// The error, or why the connection was not tried.
+    reason: Option<String>,
+}
+
+impl DialOutcome {
+    fn new(reach: Reach) -> Self {
+        Self { reach, reason: None }
+    }
+
+    fn not_tried(reason: &str) -> Self {
+        Self { reach: Reach::NotTried, reason: Some(reason.to_owned()) }
+    }
+
+    fn from_answer(answer: &Answer) -> Self {
+        let (Answer::Refused(error) | Answer::Unknown(error)) = answer else {
+            return Self::new(Reach::Works);
+        };
+        let mentions = |texts: &[&str]| texts.iter().any(|text| error.contains(text));
+        let is_logged_in = ERRORS_AFTER_LOGIN.iter().any(|code| error.starts_with(code));
+        let is_unanswered = was_not_sent(error) || matches!(answer, Answer::Unknown(_));
+
+        let reach = if mentions(&["without any password configured", "no password is set"]) {
+            Reach::NeedlessPassword
+        } else if mentions(&["NOAUTH", "WRONGPASS", "invalid password"]) {
+            Reach::LoginRefused
+        } else if error.starts_with("READONLY") {
+            Reach::ReadOnly
+        } else if is_logged_in && !error.contains("'select'") {
+            // Only the test's own write failed. A refused `SELECT` would affect the application.
+            return Self::new(Reach::Works);
+        } else if is_unresolved(error) {
+            Reach::Unresolved
+        } else if is_unanswered || error.starts_with("LOADING") {
+            Reach::Unreachable
+        } else {
+            Reach::Refused
+        };
+        Self { reach, reason: Some(error.clone()) }
+    }
+}
+
+impl Run {
+    /// Records an attempt for each connection that has not failed yet. Leaves out the connections
+    /// to a Redis with old settings, which exist only during an upgrade.
+    pub(crate) async fn try_connections(&self) -> Result {
+        let is_selected = |connection: &Connection| connection.outdated != Some(Outdated::Redis);
+        self.try_selected(&self.plan.usage.connections, is_selected).await
+    }
+
+    /// Records an attempt for each selected connection that has not failed yet.
+    pub(super) async fn try_selected(
+        &self,
+        connections: &[Connection],
+        is_selected: fn(&Connection) -> bool,
+    ) -> Result {
+        let selected = self.select_connections(connections, is_selected).await?;
+
+        // A Job may create the user.
+        if selected.iter().any(|selected| logs_in_as_named_user(&selected.plan)) {
+            self.await_jobs(|_| true).await?;
+        }
+        let clients = self.start_labelled_clients(&selected).await?;
+
+        let began_ms = self.deployment.now_ms();
+        let after_event = self.has_faults();
+        let attempts = stream::iter(&selected).map(async |selected| {
+            let outcome = self.connection_outcome(selected, &clients, began_ms).await?;
+            Result::Ok(self.redacted_attempt(selected, outcome, after_event))
+        });
+        let attempts: Vec<Attempt> = attempts.buffered(MAX_CONCURRENT).try_collect().await?;
+        self.observation.borrow_mut().connections.extend(attempts);
+
+        for client in clients.values() {
+            self.target().delete(&client.pod, Some(Duration::ZERO)).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the selected connections, each with a plan to try it. Leaves out those that have
+    /// failed before, and those that lead to another deployment.
+    async fn select_connections<'c>(
+        &self,
+        connections: &'c [Connection],
+        is_selected: fn(&Connection) -> bool,
+    ) -> Result<Vec<SelectedConnection<'c>>> {
+        let failed_indexes: Vec<usize> = self
+            .observation
+            .borrow()
+            .connections
+            .iter()
+            .filter(|attempt| attempt.result.fails())
+            .map(|attempt| attempt.connection)
+            .collect();
+
+        let mut selected = Vec::new();
+        for (index, connection) in connections.iter().enumerate() {
+            if !is_selected(connection) || failed_indexes.contains(&index) {
+                continue;
+            }
+            let plan = match &connection.dial {
+                Some(dial) if self.asks_for_another_master(dial) => continue,
+                Some(dial) => self.plan_dial(dial).await?,
+                None => DialPlan::NoDial,
+            };
+            selected.push(SelectedConnection { index, connection, plan });
+        }
+        Ok(selected)
+    }
+
+    /// Whether the client asks the Sentinels for a master that they monitor, but that belongs to
+    /// another deployment.
+    fn asks_for_another_master(&self, dial: &Dial) -> bool {
+        let Via::Sentinels { master: Some(name), .. } = &dial.via else { return false };
+        let mut monitors = self.plan.roles.sentinels.iter().flat_map(|sentinel| &sentinel.monitors);
+        !self.deployment.monitored.contains(name) && monitors.any(|monitor| monitor.name == *name)
+    }
+
+    /// Builds the endpoints that the application would use, or finds why they cannot be tried.
+    async fn plan_dial<'c>(&self, dial: &'c Dial) -> Result<DialPlan<'c>> {
+        let view = self.view();
+        if let Some(reason) = self.obstacle_to_dial(dial, &view).await? {
+            return Ok(DialPlan::Impossible(reason));
+        }
+
+        let own_login = self.deployment.endpoint(&self.master())?;
+        let mut login = with_login(own_login, &dial.login).database(dial.database);
+        if !dial.tls {
+            login.tls = None;
+        } else if login.tls.is_none() {
+            return Ok(DialPlan::Impossible(
+                "it uses TLS, and the test client has no certificate for this Redis",
+            ));
+        }
+
+        if let Via::Sentinels { master, login: sentinel_login } = &dial.via {
+            let Some((sentinel, monitor)) = view.monitors().next() else {
+                return Ok(DialPlan::Impossible("no Sentinel answers"));
+            };
+            let sentinel = with_login(self.deployment.endpoint(sentinel)?, sentinel_login);
+            let master_name = master.as_ref().unwrap_or(&monitor.name);
+            let endpoint = login.via_sentinels(master_name, &sentinel, dial.hosts.clone());
+            return Ok(DialPlan::Try { dial, endpoints: vec![endpoint] });
+        }
+
+        if dial.via == Via::Proxy {
+            // Some proxies close the connection at `INFO`. An empty name disables the command.
+            login.renamed.insert("INFO".into(), "".into());
+        }
+        let endpoints = dial.hosts.iter().map(|(host, port)| login.at(host, *port)).collect();
+        Ok(DialPlan::Try { dial, endpoints })
+    }
+
+    /// Returns why the deployment or the target allows no meaningful attempt, if that is so.
+    async fn obstacle_to_dial(&self, dial: &Dial, view: &View) -> Result<Option<&'static str>> {
+        let has_blocked_sidecar =
+            view.members.iter().any(|member| member.blocked_sidecar.is_some());
+        if self.has_recorded_problems() || has_blocked_sidecar {
+            return Ok(Some("the deployment is not healthy"));
+        }
+
+        let server = self.plan.set.get(&dial.server);
+        if server.is_none_or(|server| !self.plan.can_run(server)) {
+            return Ok(Some("an image of the workload behind its Service is not available"));
+        }
+
+        let depends_on_policies = dial.pod.is_some();
+        if !depends_on_policies {
+            return Ok(None);
+        }
+        match self.target().capability(Capability::NetworkPolicies).await {
+            Ok(()) => Ok(None),
+            Err(TargetError::Unsupported(_)) => {
+                Ok(Some("this target does not enforce network policies"))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Whether the deployment was unhealthy before the event, or has not recovered from it.
+    fn has_recorded_problems(&self) -> bool {
+        let observation = self.observation.borrow();
+        !observation.before.problems.is_empty()
+            || observation.after.as_ref().is_some_and(|after| !after.problems.is_empty())
+    }
+
+    /// Starts one client pod for each policy class among the connections that will be tried.
+    async fn start_labelled_clients(
+        &self,
+        selected: &[SelectedConnection<'_>],
+    ) -> Result<BTreeMap<PolicyClass, LabelledClient>> {
+        // Any connection of a class can supply the labels for its pod.
+        let mut representatives: BTreeMap<PolicyClass, &Connection> = BTreeMap::new();
+        for SelectedConnection { connection, plan, .. } in selected {
+            if let DialPlan::Try { dial, .. } = plan
+                && let Some(class) = &dial.pod
+            {
+                representatives.insert(class.clone(), *connection);
+            }
+        }
+
+        let numbered = stream::iter(representatives.into_iter().enumerate());
+        let starting = numbered.map(async |(number, (class, connection))| {
+            let client = self.start_labelled_client(connection, number).await?;
+            Result::Ok((class, client))
+        });
+        starting.buffered(MAX_CONCURRENT).try_collect().await
+    }
+
+    /// Starts a client pod with the labels of the connection's workload. `number` makes its name
+    /// unique.
+    async fn start_labelled_client(
+        &self,
+        connection: &Connection,
+        number: usize,
+    ) -> Result<LabelledClient> {
+        let mut container = ContainerRef::of_client(&connection.workload.namespace);
+        container.pod = format!("{}-{}-{number}", container.pod, self.deployment.now_ms());
+        self.target().client_with_labels(&container, &connection.labels.clone().into()).await?;
+        let client = Client::within(Arc::clone(&self.deployment.target), &container).await?;
+
+        let pod =
+            ObjectKey { kind: "Pod".into(), namespace: container.namespace, name: container.pod };
+        Ok(LabelledClient { pod, client })
+    }
+
+    /// Tries the connection if that is possible, and otherwise says why it was not tried.
+    async fn connection_outcome(
+        &self,
+        selected: &SelectedConnection<'_>,
+        clients: &BTreeMap<PolicyClass, LabelledClient>,
+        began_ms: u64,
+    ) -> Result<DialOutcome> {
+        let connection = selected.connection;
+        match &selected.plan {
+            DialPlan::Try { dial, endpoints } => {
+                let client: &Client = match &dial.pod {
+                    Some(class) => &clients[class].client,
+                    None => self.deployment.client.as_ref(),
+                };
+                self.try_connection(client, connection, dial, endpoints, began_ms).await
+            }
+            _ if connection.is_external => Ok(DialOutcome::new(Reach::External)),
+            DialPlan::Impossible(reason) => Ok(DialOutcome::not_tried(reason)),
+            DialPlan::NoDial if connection.fault.is_some() => Ok(DialOutcome::new(Reach::Faulty)),
+            DialPlan::NoDial => Ok(DialOutcome::new(Reach::NotTried)),
+        }
+    }
+
+    /// Builds the entry for the observation, without the secrets that its texts may contain.
+    fn redacted_attempt(
+        &self,
+        selected: &SelectedConnection<'_>,
+        outcome: DialOutcome,
+        after_event: bool,
+    ) -> Attempt {
+        let connection = selected.connection;
+        let redactor = &self.plan.redactor;
+        let reason = outcome.reason.or_else(|| connection.unknown.clone());
+        Attempt {
+            connection: selected.index,
+            clients: connection.clients.clone(),
+            setting: connection.setting.clone(),
+            address: redactor.text(&connection.address),
+            is_of_setup: connection.is_of_setup,
+            after_event,
+            result: outcome.reach,
+            reason: reason.map(|reason| redactor.text(&reason)),
+        }
+    }
+
+    /// Tries the connection, and retries while the result may be due to the delay of a Service, a
+    /// network policy or a hook.
+    async fn try_connection(
+        &self,
+        client: &Client,
+        connection: &Connection,
+        dial: &Dial,
+        endpoints: &[Endpoint],
+        began_ms: u64,
+    ) -> Result<DialOutcome> {
+        // The failure that the manifests predict even without an event.
+        let predicted =
+            connection.fault.as_ref().map(|fault| fault.kind).filter(|kind| !kind.needs_event());
+
+        let outcome = wait::poll(RETRY_INTERVAL, async || {
+            let outcome = self.try_endpoints(client, dial, endpoints).await?;
+            let until = began_ms + self.retry_window_ms(outcome.reach, predicted, dial);
+            if self.deployment.now_ms() >= until {
+                return Result::Ok(Poll::Ready(outcome));
+            }
+            Ok(self.awaiting(format!("{} to connect", connection.client()), until))
+        })
+        .await?;
+
+        match self.inconclusive_reason(outcome.reach, predicted, dial) {
+            Some(reason) => Ok(DialOutcome::not_tried(reason)),
+            None => Ok(outcome),
+        }
+    }
+
+    /// Returns for how long after the start of the attempts a connection with this result is
+    /// retried.
+    fn retry_window_ms(&self, reach: Reach, predicted: Option<FaultKind>, dial: &Dial) -> u64 {
+        match reach {
+            Reach::Works if predicted == Some(FaultKind::Blocked) => SETTLING_MS,
+            Reach::Works | Reach::NeedlessPassword => 0,
+            _ if predicted.is_some() => 0,
+            Reach::LoginRefused => SETTLING_MS,
+            Reach::ReadOnly if dial.via != Via::Proxy => SETTLING_MS,
+            _ => self.timeouts.slack + self.timeouts.probes,
+        }
+    }
+
+    /// Returns a reason if the failure may be due to the test, and not to the manifests.
+    fn inconclusive_reason(
+        &self,
+        reach: Reach,
+        predicted: Option<FaultKind>,
+        dial: &Dial,
+    ) -> Option<&'static str> {
+        let lacks_job = self.plan.set.of_kind("Job").any(|job| !self.plan.can_run(job));
+        match reach {
+            Reach::LoginRefused | Reach::NeedlessPassword if dial.login == Login::Ours => {
+                Some("the login of the test does not work there")
+            }
+            Reach::LoginRefused if lacks_job && predicted.is_none() => {
+                Some("a Job that may create its user cannot run here")
+            }
+            Reach::Unresolved if dial.pod.is_some() && predicted.is_none() => {
+                Some("its policies do not let it reach the DNS server of this target")
+            }
+            _ => None,
+        }
+    }
+
+    /// Tries each endpoint until one works, which is enough for a client with several hosts. If
+    /// none works, returns the failure of the first.
+    async fn try_endpoints(
+        &self,
+        client: &Client,
+        dial: &Dial,
+        endpoints: &[Endpoint],
+    ) -> Result<DialOutcome> {
+        let prefix = self.deployment.server(&self.master())?.access.key_prefix();
+        let key = format!("{prefix}{NOBODYS}");
+
+        let writes_to_one_service = dial.writes && dial.via == Via::Service && endpoints.len() == 1;
+        let may_reach_replica = writes_to_one_service && self.view().replicas().next().is_some();
+        let samples = if may_reach_replica { SERVICE_SAMPLES } else { 1 };
+
+        let mut first_failure = None;
+        for endpoint in endpoints {
+            let outcome = sample_endpoint(client, endpoint, &key, samples).await?;
+            let is_reader_at_replica = outcome.reach == Reach::ReadOnly && !dial.writes;
+            if outcome.reach == Reach::Works || is_reader_at_replica {
+                return Ok(DialOutcome::new(Reach::Works));
+            }
+            first_failure.get_or_insert(outcome);
+        }
+        Ok(first_failure.unwrap_or(DialOutcome::new(Reach::NotTried)))
+    }
+}
+
+/// Sends a harmless write over `samples` new connections. Returns the first failure, if any.
+async fn sample_endpoint(
+    client: &Client,
+    endpoint: &Endpoint,
+    key: &str,
+    samples: usize,
+) -> Result<DialOutcome> {
+    for _ in 0..samples {
+        // With XX, a write to a missing key changes nothing.
+        let reply = client.command_within(endpoint, &["SET", key, "", "XX"], LIMITS).await?;
+        let outcome = DialOutcome::from_answer(&reply.answer);
+        if outcome.reach != Reach::Works {
+            return Ok(outcome);
+        }
+    }
+    Ok(DialOutcome::new(Reach::Works))
+}
+
+fn logs_in_as_named_user(plan: &DialPlan<'_>) -> bool {
+    let DialPlan::Try { dial, .. } = plan else { return false };
+    matches!(dial.login, Login::Given { user: Some(_), .. })
+}
+
+/// Replaces the test's own user and password in the endpoint with those of the application.
 fn with_login(endpoint: Endpoint, login: &Login) -> Endpoint {
     match login {
         Login::Ours => endpoint,
@@ -67,264 +462,5 @@ fn with_login(endpoint: Endpoint, login: &Login) -> Endpoint {
             password: Some(password.as_str().into()),
             ..endpoint
         },
-    }
-}
-
-impl Run {
-    /// Records an attempt for each connection that has not failed yet.
-    pub(crate) async fn try_connections(&self) -> Result {
-        self.try_selected(&self.plan.usage.connections, |connection| {
-            connection.outdated != Some(Outdated::Redis)
-        })
-        .await
-    }
-
-    pub(super) async fn try_selected(
-        &self,
-        connections: &[Connection],
-        is_selected: fn(&Connection) -> bool,
-    ) -> Result {
-        let failed: Vec<usize> = self
-            .observation
-            .borrow()
-            .connections
-            .iter()
-            .filter(|one| one.result.fails())
-            .map(|one| one.connection)
-            .collect();
-        let all = connections
-            .iter()
-            .enumerate()
-            .filter(|(index, connection)| is_selected(connection) && !failed.contains(index));
-        let mut open = Vec::new();
-        for (index, connection) in all {
-            match &connection.dial {
-                Some(dial) if self.is_of_this_deployment(dial) => {
-                    open.push((
-                        index,
-                        connection,
-                        self.endpoints(dial).await?.map(|all| (dial, all)),
-                    ));
-                }
-                Some(_) => {}
-                None => open.push((index, connection, Err(String::new()))),
-            }
-        }
-        let dials = || {
-            open.iter()
-                .filter_map(|(_, connection, dial)| Some((*connection, dial.as_ref().ok()?.0)))
-        };
-        if dials().any(|(_, dial)| matches!(dial.login, Login::Given { user: Some(_), .. })) {
-            self.await_jobs(|_| true).await?;
-        }
-        let wanted: BTreeMap<_, _> = dials()
-            .filter_map(|(connection, dial)| Some((dial.pod.as_ref()?, connection)))
-            .collect();
-        let starting = stream::iter(wanted.into_iter().enumerate()).map(
-            async |(number, (pod, connection))| {
-                Result::Ok((pod, self.client_like(connection, number).await?))
-            },
-        );
-        let pods: BTreeMap<_, _> = starting.buffered(AT_ONCE).try_collect().await?;
-        let (began, after_event) = (self.deployment.now_ms(), self.has_faults());
-        let attempts = stream::iter(&open).map(async |(index, connection, dial)| {
-            let (result, error) = match dial {
-                Ok((dial, endpoints)) => {
-                    let client = dial
-                        .pod
-                        .as_ref()
-                        .map_or(self.deployment.client.as_ref(), |pod| &pods[pod].1);
-                    self.try_connection(client, connection, dial, endpoints, began).await?
-                }
-                Err(_) if connection.is_external => (Reach::External, None),
-                Err(_) if connection.dial.is_none() && connection.fault.is_some() => {
-                    (Reach::Faulty, None)
-                }
-                Err(reason) => {
-                    (Reach::NotTried, Some(reason.clone()).filter(|reason| !reason.is_empty()))
-                }
-            };
-            let Connection { clients, setting, address, unknown, is_of_setup, .. } =
-                (*connection).clone();
-            let (address, reason) = (
-                self.plan.redactor.text(&address),
-                error.or(unknown).map(|text| self.plan.redactor.text(&text)),
-            );
-            Result::Ok(Attempt {
-                connection: *index,
-                clients,
-                setting,
-                address,
-                is_of_setup,
-                after_event,
-                result,
-                reason,
-            })
-        });
-        let attempts: Vec<Attempt> = attempts.buffered(AT_ONCE).try_collect().await?;
-        self.observation.borrow_mut().connections.extend(attempts);
-        for (pod, _) in pods.values() {
-            self.target().delete(pod, Some(Duration::ZERO)).await?;
-        }
-        Ok(())
-    }
-
-    fn is_of_this_deployment(&self, dial: &Dial) -> bool {
-        let is_of_another_master = |name: &String| {
-            !self.deployment.monitored.contains(name)
-                && self
-                    .plan
-                    .roles
-                    .sentinels
-                    .iter()
-                    .flat_map(|sentinel| &sentinel.monitors)
-                    .any(|monitor| monitor.name == *name)
-        };
-        !matches!(&dial.via, Via::Sentinels { master: Some(name), .. } if is_of_another_master(name))
-    }
-
-    /// Starts a client pod with the labels of the connection's workload.
-    async fn client_like(
-        &self,
-        connection: &Connection,
-        number: usize,
-    ) -> Result<(ObjectKey, Client)> {
-        let mut container = ContainerRef::of_client(&connection.workload.namespace);
-        container.pod = format!("{}-{}-{number}", container.pod, self.deployment.now_ms());
-        self.target().client_with_labels(&container, &connection.labels.clone().into()).await?;
-        let client = Client::within(Arc::clone(&self.deployment.target), &container).await?;
-        Ok((
-            ObjectKey { kind: "Pod".into(), namespace: container.namespace, name: container.pod },
-            client,
-        ))
-    }
-
-    /// One endpoint for each host that the client may try, or why it cannot be tried here.
-    async fn endpoints(&self, dial: &Dial) -> Result<std::result::Result<Vec<Endpoint>, String>> {
-        let (view, not) = (self.view(), |why: &str| Ok(Err(why.to_owned())));
-        let is_healthy = {
-            let observation = self.observation.borrow();
-            observation.before.problems.is_empty()
-                && observation.after.as_ref().is_none_or(|after| after.problems.is_empty())
-        };
-        if !is_healthy || view.members.iter().any(|member| member.blocked_sidecar.is_some()) {
-            return not("the deployment is not healthy");
-        }
-        if self.plan.set.get(&dial.server).is_none_or(|server| !self.plan.can_run(server)) {
-            return not("an image of the workload behind its Service is not available");
-        }
-        if dial.pod.is_some() {
-            match self.target().capability(Capability::NetworkPolicies).await {
-                Err(TargetError::Unsupported(_)) => {
-                    return not("this target does not enforce network policies");
-                }
-                other => other?,
-            }
-        }
-        let mut login = with_login(self.deployment.endpoint(&self.master())?, &dial.login)
-            .database(dial.database);
-        if dial.tls && login.tls.is_none() {
-            return not("it uses TLS, and the test client has no certificate for this Redis");
-        }
-        login.tls.take_if(|_| !dial.tls);
-        Ok(Ok(match &dial.via {
-            Via::Sentinels { master, login: of_sentinels } => {
-                let Some((sentinel, monitor)) = view.monitors().next() else {
-                    return not("no Sentinel answers");
-                };
-                let sentinel = with_login(self.deployment.endpoint(sentinel)?, of_sentinels);
-                vec![login.via_sentinels(
-                    master.as_ref().unwrap_or(&monitor.name),
-                    &sentinel,
-                    dial.hosts.clone(),
-                )]
-            }
-            via => {
-                // Some proxies close the connection at `INFO`.
-                login.renamed.extend((*via == Via::Proxy).then(|| ("INFO".into(), "".into())));
-                dial.hosts.iter().map(|(host, port)| login.at(host, *port)).collect()
-            }
-        }))
-    }
-
-    /// Repeats the try while its result may be the delay of a Service, a policy or a hook.
-    async fn try_connection(
-        &self,
-        client: &Client,
-        connection: &Connection,
-        dial: &Dial,
-        endpoints: &[Endpoint],
-        began: u64,
-    ) -> Result<Outcome> {
-        let expected =
-            connection.fault.as_ref().map(|fault| fault.kind).filter(|kind| !kind.needs_event());
-        let (reach, error) = wait::poll(Duration::from_millis(100), async || {
-            let outcome = self.try_once(client, dial, endpoints).await?;
-            let limit_ms = match outcome.0 {
-                Reach::Works if expected == Some(FaultKind::Blocked) => SETTLING_MS,
-                Reach::Works | Reach::NeedlessPassword => 0,
-                _ if expected.is_some() => 0,
-                Reach::LoginRefused => SETTLING_MS,
-                Reach::ReadOnly if dial.via != Via::Proxy => SETTLING_MS,
-                _ => self.timeouts.slack + self.timeouts.probes,
-            };
-            let is_final = self.deployment.now_ms() >= began + limit_ms;
-            Result::Ok(if is_final {
-                Poll::Ready(outcome)
-            } else {
-                self.awaiting(format!("{} to connect", connection.client()), began + limit_ms)
-            })
-        })
-        .await?;
-        let lacks_job = self.plan.set.of_kind("Job").any(|job| !self.plan.can_run(job));
-        let doubt = match reach {
-            Reach::LoginRefused | Reach::NeedlessPassword if dial.login == Login::Ours => {
-                "the login of the test does not work there"
-            }
-            Reach::LoginRefused if lacks_job && expected.is_none() => {
-                "a Job that may create its user cannot run here"
-            }
-            Reach::Unresolved if dial.pod.is_some() && expected.is_none() => {
-                "its policies do not let it reach the DNS server of this target"
-            }
-            _ => return Ok((reach, error)),
-        };
-        Ok((Reach::NotTried, Some(doubt.into())))
-    }
-
-    /// A client with several hosts needs one that works.
-    async fn try_once(
-        &self,
-        client: &Client,
-        dial: &Dial,
-        endpoints: &[Endpoint],
-    ) -> Result<Outcome> {
-        let key =
-            format!("{}{NOBODYS}", self.deployment.server(&self.master())?.access.key_prefix());
-        let may_reach_replica = dial.writes
-            && dial.via == Via::Service
-            && endpoints.len() == 1
-            && self.view().replicas().next().is_some();
-        let mut first = None;
-        for endpoint in endpoints {
-            let mut outcome = (Reach::Works, None);
-            for _ in 0..if may_reach_replica { SAMPLES } else { 1 } {
-                // With XX, a write to a missing key changes nothing.
-                outcome = classify(
-                    &client
-                        .command_within(endpoint, &["SET", &key, "", "XX"], LIMITS)
-                        .await?
-                        .answer,
-                );
-                if outcome.0 != Reach::Works {
-                    break;
-                }
-            }
-            if outcome.0 == Reach::Works || outcome.0 == Reach::ReadOnly && !dial.writes {
-                return Ok((Reach::Works, None));
-            }
-            first.get_or_insert(outcome);
-        }
-        Ok(first.unwrap_or((Reach::NotTried, None)))
     }
 }

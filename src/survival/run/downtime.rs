@@ -1,94 +1,109 @@
-//! Two faults that are hard on clients: Redis stays away for a while, or comes back without its
-//! data.
+//! Two faults that are hard on clients: Redis is down for a while, or restarts without its data.
 
 use super::{FaultKind, Run};
 use crate::{
-    survival::{Error, Result, fault, view::Member},
-    targets::{Capability, TargetError, Unsupported},
+    manifest::ObjectKey,
+    survival::{
+        Error, Result, fault,
+        fault::{Deletion, FaultError},
+        view::Member,
+    },
+    targets::{Capability, Target, TargetError, Unsupported},
 };
 use futures::future::try_join_all;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
 
-const RETENTION: &str = "persistentVolumeClaimRetentionPolicy";
-/// Its arguments are the data directory and the names of the data files.
-const REMOVE: &str = r#"cd "$0" && rm -rf "./$1" "./$2" "./$3""#;
+const RETENTION_POLICY: &str = "persistentVolumeClaimRetentionPolicy";
+/// A shell script whose arguments are the data directory and the names of the data files.
+const REMOVE_SCRIPT: &str = r#"cd "$0" && rm -rf "./$1" "./$2" "./$3""#;
 
 impl Run {
-    /// Takes all Redis and Sentinel pods away for this long. A Service without pods refuses
-    /// connections.
+    /// Removes all Redis and Sentinel pods, and brings them back after `time`. A Service without
+    /// pods refuses connections.
     pub(crate) async fn stop_for(&self, time: Duration) -> Result {
-        let workloads: BTreeSet<_> =
+        let workloads: BTreeSet<&ObjectKey> =
             self.deployment.servers.iter().map(|server| &server.role.id.workload).collect();
-        if let Some(key) =
-            workloads.iter().find(|key| key.kind == "DaemonSet" || self.plan.resource().is_some())
-        {
+        let unscalable =
+            workloads.iter().find(|key| key.kind == "DaemonSet" || self.plan.resource().is_some());
+        if let Some(key) = unscalable {
             return Err(Error::Untested(format!("{key} cannot be scaled to zero")));
         }
-        let (target, members, mut scaled) = (self.target(), self.view().members, Vec::new());
+        let (bare_pods, controllers): (Vec<&ObjectKey>, Vec<&ObjectKey>) =
+            workloads.into_iter().partition(|key| key.kind == "Pod");
+
+        let target = self.target();
+        let members = self.view().members;
         self.begin_fault(&members, &format!("is stopped for {} s", time.as_secs_f64()));
-        for key in workloads.iter().filter(|key| key.kind != "Pod") {
-            let live = target.get(key).await?.unwrap_or_default();
-            let mut stopped = json!({ "replicas": 0 });
-            let mut restored = json!({ "replicas": live["spec"]["replicas"] });
-            // An outage deletes no claim.
-            if live["spec"][RETENTION]["whenScaled"] == "Delete" {
-                stopped[RETENTION] = json!({ "whenScaled": "Retain" });
-                restored[RETENTION] = json!({ "whenScaled": "Delete" });
-            }
-            scaled.push((key, restored));
-            target.patch(key, &json!({ "spec": stopped })).await?;
+        let mut original_specs = Vec::new();
+        for key in controllers {
+            let original_spec = scale_to_zero(target, key).await?;
+            original_specs.push((key, original_spec));
         }
-        // A StatefulSet would stop one pod after the other.
-        let pods: BTreeMap<_, _> =
+
+        // Delete all pods at once. A StatefulSet would stop one pod after the other.
+        let pods_by_uid: BTreeMap<_, _> =
             members.iter().map(|member| (&member.uid, self.deployment.pod(member))).collect();
-        let deletions = pods.values().map(async |pod| {
-            match fault::delete_pod(target, &pod.json, fault::Deletion::InOrder).await {
-                Err(fault::FaultError::Target(TargetError::Missing(_))) => Ok(()),
-                deleted => deleted,
-            }
-        });
+        let deletions = pods_by_uid.values().map(|pod| delete_if_present(target, &pod.json));
         self.during(try_join_all(deletions)).await?;
+
         self.pass(time).await?;
-        for (key, restored) in scaled {
-            target.patch(key, &json!({ "spec": restored })).await?;
+
+        for (key, original_spec) in original_specs {
+            target.patch(key, &json!({ "spec": original_spec })).await?;
         }
-        for pod in workloads
-            .iter()
-            .filter(|key| key.kind == "Pod")
-            .filter_map(|key| self.plan.set.get(key))
-        {
-            target.apply(std::slice::from_ref(pod)).await?;
+        for key in bare_pods {
+            if let Some(pod) = self.plan.set.get(key) {
+                target.apply(std::slice::from_ref(pod)).await?;
+            }
         }
         self.tracker.borrow_mut().record_healing();
         Ok(())
     }
 
-    /// Deletes the data files of every Redis and kills them all. The proof is that a key is gone.
+    /// Deletes the data files of every Redis and kills them all. A key that is written first and
+    /// missing afterwards proves that the data is gone.
     pub(crate) async fn restart_empty(&self) -> Result {
-        self.target().capability(Capability::StorageClasses).await.map_err(
-            |error| match error {
-                TargetError::Unsupported(lack) => Unsupported {
-                    reason: "no data file is deleted on an existing cluster".into(),
-                    ..lack
-                }
-                .into(),
-                other => other,
-            },
-        )?;
-        let (client, key) =
-            (&self.deployment.client, format!("{}before-restart", self.shards.borrow()[0].prefix));
-        client.command(&self.deployment.endpoint(&self.master())?, &["SET", &key, "1"]).await?;
+        self.target().capability(Capability::StorageClasses).await.map_err(explain_refusal)?;
+
+        let client = &self.deployment.client;
+        let marker = format!("{}before-restart", self.shards.borrow()[0].prefix);
+        let endpoint = self.deployment.endpoint(&self.master())?;
+        client.command(&endpoint, &["SET", &marker, "1"]).await?;
+
         let members: Vec<Member> = self.view().redis().map(|(member, _)| member.clone()).collect();
+        self.delete_data_files(&members).await?;
+        if let Some(listening) = &mut self.observation.borrow_mut().listening {
+            listening.was_emptied = true;
+        }
+
+        self.inject_fault(FaultKind::Kill, &members).await?;
+        let recovered = self.recover(0).await?;
+        if !recovered {
+            return Ok(());
+        }
+
+        let endpoint = self.deployment.endpoint(&self.master())?;
+        let reply = client.command(&endpoint, &["GET", &marker]).await?;
+        if reply.text().is_some() {
+            return Err(Error::Untested(
+                "Redis kept its data, although its files were deleted".into(),
+            ));
+        }
+        Ok(())
+    }
+
+    async fn delete_data_files(&self, members: &[Member]) -> Result {
         let shard = self.observation.borrow().shards[0].clone();
-        let command =
-            [&["sh", "-c", REMOVE, &shard.persistence.directory], &shard.data_files()[..]].concat();
-        for member in &members {
-            let output =
-                self.target().exec(&self.deployment.container(member), &command, b"").await?;
+        let mut command = vec!["sh", "-c", REMOVE_SCRIPT, &shard.persistence.directory];
+        command.extend(shard.data_files());
+
+        for member in members {
+            let container = self.deployment.container(member);
+            let output = self.target().exec(&container, &command, b"").await?;
             if output.code != 0 {
                 return Err(Error::Untested(format!(
                     "the data files cannot be deleted: {}",
@@ -96,23 +111,44 @@ impl Run {
                 )));
             }
         }
-        self.observation
-            .borrow_mut()
-            .listening
-            .iter_mut()
-            .for_each(|listening| listening.was_emptied = true);
-        self.inject_fault(FaultKind::Kill, &members).await?;
-        if self.recover(0).await?
-            && client
-                .command(&self.deployment.endpoint(&self.master())?, &["GET", &key])
-                .await?
-                .text()
-                .is_some()
-        {
-            return Err(Error::Untested(
-                "Redis kept its data, although its files were deleted".into(),
-            ));
-        }
         Ok(())
+    }
+}
+
+/// Scales a workload to zero replicas. Returns the fields of its `spec` that undo the change.
+async fn scale_to_zero(target: &dyn Target, workload: &ObjectKey) -> Result<Value> {
+    let live = target.get(workload).await?.unwrap_or_default();
+    let mut stopped = json!({ "replicas": 0 });
+    let mut original = json!({ "replicas": live["spec"]["replicas"] });
+
+    // A real outage deletes no claim.
+    if live["spec"][RETENTION_POLICY]["whenScaled"] == "Delete" {
+        stopped[RETENTION_POLICY] = json!({ "whenScaled": "Retain" });
+        original[RETENTION_POLICY] = json!({ "whenScaled": "Delete" });
+    }
+
+    target.patch(workload, &json!({ "spec": stopped })).await?;
+    Ok(original)
+}
+
+/// Deletes a pod gracefully. It is no error if the pod is already gone.
+async fn delete_if_present(
+    target: &dyn Target,
+    pod: &Value,
+) -> std::result::Result<(), FaultError> {
+    match fault::delete_pod(target, pod, Deletion::InOrder).await {
+        Err(FaultError::Target(TargetError::Missing(_))) => Ok(()),
+        result => result,
+    }
+}
+
+/// Replaces the reason of an `Unsupported` error with the reason why no data file is deleted.
+fn explain_refusal(error: TargetError) -> TargetError {
+    match error {
+        TargetError::Unsupported(unsupported) => {
+            let reason = "no data file is deleted on an existing cluster".into();
+            Unsupported { reason, ..unsupported }.into()
+        }
+        other => other,
     }
 }

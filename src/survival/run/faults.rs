@@ -1,15 +1,17 @@
-//! What events have in common: choosing victims, recording a fault, and waiting for the deployment
-//! to react.
+//! The parts that all events share: choosing victims, recording a fault, and waiting for the
+//! deployment to react.
 
 use super::Run;
 use crate::{
     base::wait::Poll,
     manifest::Object,
     survival::{
-        Result, fault,
+        Result,
+        deadline::Timeouts,
+        fault,
         fault::Deletion,
         observation::{Election, Fault},
-        view::{Member, State, Topology},
+        view::{Member, State, Topology, View},
     },
     targets::{Kill, Target},
 };
@@ -20,6 +22,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const TILT_MS: u64 = 90_000;
 /// How long Sentinels that lack the votes get to log their attempt.
 const LAST_VOTE_MS: u64 = 3000;
+/// How long to wait beyond the failure timeout if no replica can be promoted.
+const NO_ELECTION_MS: u64 = 1000;
 
 impl Run {
     pub(crate) fn target(&self) -> &dyn Target {
@@ -31,61 +35,64 @@ impl Run {
         self.timeouts.detection > 0 && self.observation.borrow().before.problems.is_empty()
     }
 
-    /// The master of the first shard.
+    /// Returns the master of the first shard.
     pub(crate) fn master(&self) -> Member {
         self.shards.borrow()[0].master.clone()
     }
 
-    /// The masters of the workload under test, of a cluster only one. If the workload has only
-    /// replicas, one of those.
+    /// Returns the members that an event hits: the masters of the workload under test, but only one
+    /// master of a Cluster. If the workload has only replicas, returns one replica.
     pub(crate) fn victims(&self) -> Vec<Member> {
-        let (view, is_own) =
-            (self.view(), |member: &Member| self.deployment.servers[0].runs(member));
+        let view = self.view();
+        let is_tested = |member: &Member| self.deployment.servers[0].runs(member);
+
         let mut victims: Vec<Member> =
-            self.shards.borrow().iter().map(|shard| shard.master.clone()).filter(is_own).collect();
+            self.shards.borrow().iter().map(|shard| shard.master.clone()).collect();
+        victims.retain(is_tested);
+
         if victims.is_empty() {
-            victims.extend(view.redis().map(|(member, _)| member.clone()).find(is_own));
+            victims.extend(view.redis().map(|(member, _)| member.clone()).find(is_tested));
         } else if view.topology() == Topology::Cluster {
             victims.truncate(1);
         }
         victims
     }
 
-    /// Records that a fault hits these members from now on. `verb` continues the name of a pod.
+    /// Records that a fault hits these members from now on. `verb` follows the name of a pod in
+    /// reports: `is killed`.
     pub(crate) fn begin_fault(&self, members: &[Member], verb: &str) {
-        let pods: Vec<String> = members
-            .iter()
-            .map(|member| member.pod.clone())
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .collect();
-        let what = if let [pod] = &pods[..] {
-            format!("{pod} {verb}")
-        } else {
-            format!("each of {} pods {verb}", pods.len())
+        let distinct_pods: BTreeSet<String> =
+            members.iter().map(|member| member.pod.clone()).collect();
+        let pods: Vec<String> = distinct_pods.into_iter().collect();
+        let description = match pods.as_slice() {
+            [pod] => format!("{pod} {verb}"),
+            _ => format!("each of {} pods {verb}", pods.len()),
         };
         let fault = Fault {
             at_ms: self.deployment.now_ms(),
-            what,
+            what: description,
             pods,
             master: self.master().pod,
             ..Fault::default()
         };
+
         self.tracker.borrow_mut().begin_injected_fault();
         let mut observation = self.observation.borrow_mut();
         observation.views.push(self.view());
         observation.faults.push(fault);
     }
 
-    /// Reads or changes the record of the latest fault.
+    /// Reads or changes the record of the latest fault. Returns the default if there is no fault.
     pub(crate) fn update_fault<T: Default>(&self, update: impl FnOnce(&mut Fault) -> T) -> T {
         self.observation.borrow_mut().faults.last_mut().map(update).unwrap_or_default()
     }
 
+    /// Sends SIGKILL to the containers of all these members at once.
     pub(in crate::survival) async fn kill(&self, members: &[Member]) -> Result {
         let containers: BTreeSet<_> =
             members.iter().map(|member| self.deployment.container(member)).collect();
         self.order_restarts(members).await?;
+
         let kills = containers
             .iter()
             .map(|container| fault::kill_container(self.target(), container, Kill::Kill));
@@ -94,161 +101,149 @@ impl Run {
         Ok(())
     }
 
+    /// Deletes the pods of all these members at once, and waits until they are gone.
     pub(in crate::survival) async fn delete(&self, members: &[Member], how: Deletion) -> Result {
-        let pods: BTreeMap<_, _> =
+        let target = self.target();
+        let pods_by_uid: BTreeMap<_, _> =
             members.iter().map(|member| (&member.uid, self.deployment.pod(member))).collect();
-        let workloads: BTreeSet<_> = members
+        let mut workloads = BTreeSet::new();
+        for member in members {
+            workloads.insert(&self.deployment.server(member)?.role.id.workload);
+        }
+
+        let is_graceful = how == Deletion::InOrder;
+        let are_compose_services = workloads
             .iter()
-            .map(|member| Ok(&self.deployment.server(member)?.role.id.workload))
-            .collect::<Result<_>>()?;
-        if how == Deletion::InOrder
-            && workloads
-                .iter()
-                .all(|workload| self.plan.set.get(workload).is_some_and(Object::is_of_compose))
-        {
+            .all(|workload| self.plan.set.get(workload).is_some_and(Object::is_of_compose));
+        if is_graceful && are_compose_services {
             // Compose creates a container only after the old one has gone, as the strategy
             // `Recreate` of its Deployment does.
-            try_join_all(
-                workloads
-                    .into_iter()
-                    .map(|workload| fault::restart_workload(self.target(), workload)),
-            )
-            .await?;
-            self.during(try_join_all(
-                pods.values().map(|pod| fault::is_gone(self.target(), &pod.json)),
-            ))
-            .await?;
+            let restarts =
+                workloads.into_iter().map(|workload| fault::restart_workload(target, workload));
+            try_join_all(restarts).await?;
+            let removals = pods_by_uid.values().map(|pod| fault::is_gone(target, &pod.json));
+            self.during(try_join_all(removals)).await?;
         } else {
-            self.during(try_join_all(
-                pods.values().map(|pod| fault::delete_pod(self.target(), &pod.json, how)),
-            ))
-            .await?;
+            let deletions =
+                pods_by_uid.values().map(|pod| fault::delete_pod(target, &pod.json, how));
+            self.during(try_join_all(deletions)).await?;
         }
-        if how == Deletion::InOrder {
-            // Records whether they took their whole grace period.
+
+        if is_graceful {
+            // The poll records whether the pods took their whole grace period.
             self.poll().await?;
         }
         Ok(())
     }
 
-    /// Waits while the old master is away, until a replica takes over or none can any more. Returns
+    /// Waits while the old master is down, until a replica takes over or none can any more. Returns
     /// whether one did.
-    pub(in crate::survival) async fn await_election(&self, old: &Member) -> Result<bool> {
-        let began = self.deployment.now_ms();
-        let fault_ms = self.update_fault(|fault| fault.at_ms);
-        let before = self
-            .observation
-            .borrow()
-            .views
-            .iter()
-            .rfind(|view| view.at_ms <= fault_ms)
-            .cloned()
-            .unwrap_or_default();
-        let candidates: Vec<&String> =
-            before.replicas_of(old).map(|(replica, _)| &replica.uid).collect();
-        let (mut since, mut until) = (began, 0);
-        let election = self.watch(async |view| {
-            let masters = || view.masters().map(|(member, _)| member);
+    pub(in crate::survival) async fn await_election(&self, old_master: &Member) -> Result<bool> {
+        let began_ms = self.deployment.now_ms();
+        let election = self.watch_election(old_master, began_ms).await?;
+
+        let is_promoted = election.as_ref().is_some_and(|election| election.promoted.is_some());
+        let clients_wait = match &election {
+            Some(election) if !is_promoted => {
+                self.client_problem(&election.view, began_ms).is_some()
+            }
+            _ => false,
+        };
+        self.update_fault(|fault| {
+            fault.election = election;
+            fault.waits = clients_wait;
+        });
+        Ok(is_promoted)
+    }
+
+    /// Polls until a replica is promoted or the deadline passes. Returns `None` if the old master
+    /// restarts as master first.
+    async fn watch_election(&self, old_master: &Member, began_ms: u64) -> Result<Option<Election>> {
+        let before = self.view_at_latest_fault();
+        let candidate_uids: Vec<&String> =
+            before.replicas_of(old_master).map(|(replica, _)| &replica.uid).collect();
+        let mut deadline = ElectionDeadline {
+            timeouts: self.timeouts,
+            has_candidates: !candidate_uids.is_empty(),
+            began_ms,
+            counted_from_ms: began_ms,
+            until_ms: 0,
+        };
+
+        self.watch(async |view| {
             let promoted = view
-                .successors(&old.pod)
-                .find(|member| candidates.contains(&&member.uid))
+                .successors(&old_master.pod)
+                .find(|member| candidate_uids.contains(&&member.uid))
                 .map(|member| member.pod.clone());
-            if promoted.is_none()
-                && masters().any(|member| member.pod == old.pod && member.run_id != old.run_id)
-            {
+            if promoted.is_none() && has_restarted_as_master(old_master, view) {
                 return Ok(Poll::Ready(None));
             }
-            if view.sentinels().any(|(_, sentinel)| sentinel.tilt) {
-                since = view.at_ms.min(began + TILT_MS);
-            }
-            until = until.max(match (self.timeouts.detection, candidates.is_empty()) {
-                (0, _) => since + 1000,
-                (detection, true) => since + detection + 1000,
-                _ => since + self.timeouts.election(view),
-            });
-            let is_away = |member: &Member| {
-                member.uid == old.uid && view.sentinels().all(|(other, _)| other.uid != old.uid)
-            };
-            let voters = before.sentinels().filter(|(member, _)| !is_away(member)).count() as u64;
-            let is_lost = view.monitors().next().is_some()
-                && view.monitors().all(|(_, monitor)| {
-                    monitor.flags.contains("s_down") && monitor.votes_needed() > voters
-                });
-            let until = if is_lost {
-                until.min(since + self.timeouts.detection + LAST_VOTE_MS)
+
+            deadline.extend(view);
+            let until_ms = if sentinels_lack_votes(old_master, &before, view) {
+                deadline.until_last_vote_ms()
             } else {
-                until
+                deadline.until_ms
             };
-            if promoted.is_none() && view.at_ms < until {
-                return Ok(self.awaiting(format!("a replica to take over from {}", old.pod), until));
+            if promoted.is_none() && view.at_ms < until_ms {
+                let awaited = format!("a replica to take over from {}", old_master.pod);
+                return Ok(self.awaiting(awaited, until_ms));
             }
             Ok(Poll::Ready(Some(Election { promoted, view: view.clone() })))
-        });
-        let election = election.await?;
-        let promoted = election.as_ref().is_some_and(|election| election.promoted.is_some());
-        let waits = election.as_ref().is_some_and(|election| {
-            !promoted && self.client_problem(&election.view, began).is_some()
-        });
-        self.update_fault(|fault| (fault.election, fault.waits) = (election, waits));
-        Ok(promoted)
+        })
+        .await
+    }
+
+    /// Returns the last view that was recorded before the latest fault began.
+    fn view_at_latest_fault(&self) -> View {
+        let fault_ms = self.update_fault(|fault| fault.at_ms);
+        let observation = self.observation.borrow();
+        observation.views.iter().rfind(|view| view.at_ms <= fault_ms).cloned().unwrap_or_default()
     }
 
     /// Waits after an election until clients write to the new master. If they do not, they depend
     /// on the old master's return.
     pub(in crate::survival) async fn await_clients(&self) -> Result {
-        let began = self.deployment.now_ms();
-        let until = began
-            + self.timeouts.or_operator(2 * self.timeouts.slack + self.timeouts.detection)
-            + self.timeouts.probes;
-        let problem = self.watch(async |view| {
-            Ok(match self.client_problem(view, began) {
-                Some(_) if view.at_ms < until => {
-                    self.awaiting("clients to write to the new master", until)
-                }
-                problem => Poll::Ready(problem),
-            })
+        let began_ms = self.deployment.now_ms();
+        let switch_ms =
+            self.timeouts.or_operator(2 * self.timeouts.slack + self.timeouts.detection);
+        let until_ms = began_ms + switch_ms + self.timeouts.probes;
+
+        let watching = self.watch(async |view| {
+            let problem = self.client_problem(view, began_ms);
+            if problem.is_some() && view.at_ms < until_ms {
+                return Ok(self.awaiting("clients to write to the new master", until_ms));
+            }
+            Ok(Poll::Ready(problem))
         });
-        let problem = problem.await?;
-        if problem.is_some() {
-            // The rules need the labels at the end of the wait.
-            self.update_fault(|fault| {
-                fault.election.iter_mut().for_each(|election| election.view = self.view());
-            });
-        }
-        self.update_fault(|fault| (fault.waits, fault.stranded) = (problem.is_some(), problem));
+        let problem = watching.await?;
+
+        self.update_fault(|fault| {
+            // The rules need the labels as they are at the end of the wait.
+            if problem.is_some()
+                && let Some(election) = &mut fault.election
+            {
+                election.view = self.view();
+            }
+            fault.waits = problem.is_some();
+            fault.stranded = problem;
+        });
         Ok(())
     }
 
-    /// Waits while a node is away, until its pods run elsewhere or cannot. If the master cannot,
+    /// Waits while a node is down, until its pods run elsewhere or cannot. If the master cannot,
     /// waits for an election.
     pub(in crate::survival) async fn await_rescheduling(&self) -> Result {
         let fault = self.update_fault(|fault| fault.clone());
         let before = self.observation.borrow().view_before(&fault).cloned().unwrap_or_default();
-        let own = &self.deployment.servers[0];
-        let (old, mut progress) =
-            (before.members.iter().filter(|member| own.runs(member)), self.progress());
-        let running = old.clone().filter(|member| !member.node.is_empty()).count();
-        let is_gone = |member: &Member| {
-            old.clone().any(|old| old.uid == member.uid && fault.pods.contains(&old.pod))
-        };
-        let moved = self.watch(async |view| {
-            progress.record(view);
-            let pods = || view.members.iter().filter(|member| own.runs(member) && !is_gone(member));
-            if pods().filter(|member| !member.node.is_empty()).count() >= running {
-                return Ok(Poll::Ready(true));
-            }
-            let is_bound = pods().any(|member| matches!(&member.state, State::Unschedulable(why) if why.contains("node affinity")));
-            let until = pods().filter(|member| !member.ready).map(|member| progress.member_deadline(member, &self.timeouts)).max();
-            let until = until.unwrap_or(progress.advanced_ms + self.timeouts.slack / 2);
-            Ok(if is_bound || view.at_ms > until { Poll::Ready(false) } else { self.awaiting("another node for the pod", until) })
-        });
-        if moved.await? {
+        if self.await_other_nodes(&fault, &before).await? {
             return Ok(());
         }
-        match before
+
+        let lost_master = before
             .masters()
-            .find(|(member, _)| member.pod == fault.master && fault.pods.contains(&member.pod))
-        {
+            .find(|(member, _)| member.pod == fault.master && fault.pods.contains(&member.pod));
+        match lost_master {
             Some((master, _)) if self.can_fail_over() => {
                 if self.await_election(master).await? {
                     self.await_clients().await?;
@@ -258,4 +253,105 @@ impl Run {
         }
         Ok(())
     }
+
+    /// Waits until the Redis under test has as many scheduled pods as before the fault, not
+    /// counting the pods that the fault hit. Returns whether it has.
+    async fn await_other_nodes(&self, fault: &Fault, before: &View) -> Result<bool> {
+        let server = &self.deployment.servers[0];
+        let old_members: Vec<&Member> =
+            before.members.iter().filter(|member| server.runs(member)).collect();
+        let hit_uids: Vec<&String> = old_members
+            .iter()
+            .filter(|member| fault.pods.contains(&member.pod))
+            .map(|member| &member.uid)
+            .collect();
+        let mut progress = self.progress();
+
+        self.watch(async |view| {
+            progress.record(view);
+            let members: Vec<&Member> = view
+                .members
+                .iter()
+                .filter(|member| server.runs(member) && !hit_uids.contains(&&member.uid))
+                .collect();
+            if count_scheduled(&members) >= count_scheduled(&old_members) {
+                return Ok(Poll::Ready(true));
+            }
+
+            let until_ms = members
+                .iter()
+                .filter(|member| !member.ready)
+                .map(|member| progress.member_deadline(member, &self.timeouts))
+                .max()
+                .unwrap_or(progress.advanced_ms + self.timeouts.slack / 2);
+            let cannot_move = members.iter().any(|member| is_blocked_by_node_affinity(member));
+            if cannot_move || view.at_ms > until_ms {
+                return Ok(Poll::Ready(false));
+            }
+            Ok(self.awaiting("another node for the pod", until_ms))
+        })
+        .await
+    }
+}
+
+/// The time by which a replica must have taken over. Each poll may move it later.
+struct ElectionDeadline {
+    timeouts: Timeouts,
+    /// The old master had a replica.
+    has_candidates: bool,
+    began_ms: u64,
+    /// The start of the wait, or the last time that a Sentinel was in TILT mode.
+    counted_from_ms: u64,
+    until_ms: u64,
+}
+
+impl ElectionDeadline {
+    /// Moves the deadline later if the view shows that the election needs more time.
+    fn extend(&mut self, view: &View) {
+        if view.sentinels().any(|(_, sentinel)| sentinel.tilt) {
+            self.counted_from_ms = view.at_ms.min(self.began_ms + TILT_MS);
+        }
+
+        let can_elect = self.timeouts.detection > 0 && self.has_candidates;
+        let wait_ms = if can_elect {
+            self.timeouts.election(view)
+        } else {
+            self.timeouts.detection + NO_ELECTION_MS
+        };
+        self.until_ms = self.until_ms.max(self.counted_from_ms + wait_ms);
+    }
+
+    /// Returns the earlier deadline that applies while the Sentinels lack the votes.
+    fn until_last_vote_ms(&self) -> u64 {
+        self.until_ms.min(self.counted_from_ms + self.timeouts.detection + LAST_VOTE_MS)
+    }
+}
+
+/// Whether a new process in the old master's pod is master.
+fn has_restarted_as_master(old_master: &Member, view: &View) -> bool {
+    view.masters()
+        .any(|(member, _)| member.pod == old_master.pod && member.run_id != old_master.run_id)
+}
+
+/// Whether every Sentinel sees the master as down, and needs more votes than there are Sentinels
+/// left.
+fn sentinels_lack_votes(old_master: &Member, before: &View, view: &View) -> bool {
+    let old_pod_votes = view.sentinels().any(|(member, _)| member.uid == old_master.uid);
+    let voters = before
+        .sentinels()
+        .filter(|(member, _)| member.uid != old_master.uid || old_pod_votes)
+        .count() as u64;
+
+    view.monitors().next().is_some()
+        && view
+            .monitors()
+            .all(|(_, monitor)| monitor.flags.contains("s_down") && monitor.votes_needed() > voters)
+}
+
+fn count_scheduled(members: &[&Member]) -> usize {
+    members.iter().filter(|member| !member.node.is_empty()).count()
+}
+
+fn is_blocked_by_node_affinity(member: &Member) -> bool {
+    matches!(&member.state, State::Unschedulable(reason) if reason.contains("node affinity"))
 }

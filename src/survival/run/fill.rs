@@ -1,21 +1,31 @@
-//! Fills the first master with data and makes it save. The pace does not depend on this machine:
-//! nothing is added while Redis saves.
+//! Fills the first master with data and makes it save. Nothing is added while Redis saves, so the
+//! result does not depend on the speed of this machine.
+//!
+//! Keys are written in numbered batches of [`BATCH`] keys. The run remembers only how many batches
+//! Redis holds.
 
 use super::{Run, info::Info};
 use crate::survival::{
     Error, Result,
     capacity::scale,
     traffic::{
-        Answer, Load,
+        Answer, Endpoint, Load,
         agent::fill::{BATCH, FIRST_BATCH, VALUE_BYTES, key},
     },
     view::Member,
 };
+use std::ops::Range;
 
-/// About what one batch takes in Redis.
+/// The approximate memory that one batch takes in Redis.
 const BATCH_BYTES: u64 = BATCH * 220;
+/// Filling takes at least this many steps, with a poll before each.
+const MIN_STEPS: u64 = 32;
+const MAX_STEP_BYTES: u64 = 16 << 20;
 /// Buffers of the append-only file and of replicas must be below this before more is written.
-const BUFFERED: u64 = 4 << 20;
+const MAX_BUFFERED_BYTES: u64 = 4 << 20;
+/// The share of the batches that is deleted from a full Redis, and their minimum number.
+const FREED_PERCENT: u64 = 2;
+const MIN_FREED_BATCHES: u64 = 24;
 /// A snapshot takes about 2 µs of CPU time per key, so 1,000 writes per second are one write for
 /// this many keys.
 const KEYS_PER_OVERWRITE: u64 = 500;
@@ -25,233 +35,323 @@ const EMPTY_RSS: u64 = 8 << 20;
 /// Why filling ended.
 #[derive(Debug, PartialEq)]
 pub(in crate::survival) enum Filled {
+    /// The data has the requested size.
     Done,
+    /// Redis began to evict keys.
     Evicting,
+    /// Redis answered a write with this error.
     Refused(String),
     /// The process ended.
     Ended,
 }
 
 impl Filled {
+    /// Returns the error with which Redis refused a write, if it did.
     pub(in crate::survival) fn reply(&self) -> Option<String> {
         if let Self::Refused(reply) = self { Some(reply.clone()) } else { None }
     }
 }
 
+/// The kind of a background save.
 #[derive(Clone, Copy)]
 pub(in crate::survival) enum Save {
     Snapshot,
+    /// A rewrite of the append-only file.
     Rewrite,
 }
 
+impl Save {
+    fn command(self) -> &'static str {
+        match self {
+            Self::Snapshot => "BGSAVE",
+            Self::Rewrite => "BGREWRITEAOF",
+        }
+    }
+
+    /// The field of `INFO` that says whether the last save succeeded.
+    fn status_field(self) -> &'static str {
+        match self {
+            Self::Snapshot => "rdb_last_bgsave_status",
+            Self::Rewrite => "aof_last_bgrewrite_status",
+        }
+    }
+
+    /// The field of `INFO` with the bytes that were copied on write during the last save.
+    fn copied_bytes_field(self) -> &'static str {
+        match self {
+            Self::Snapshot => "rdb_last_cow_size",
+            Self::Rewrite => "aof_last_cow_size",
+        }
+    }
+}
+
+/// The result of a background save.
 pub(in crate::survival) struct Saved {
     pub(in crate::survival) succeeded: bool,
+    /// The CPU time of the child process that saved.
     pub(in crate::survival) cpu_ms: u64,
 }
 
+/// How Redis answered the command that starts a save.
+enum SaveReply {
+    Started,
+    Failed,
+    /// Redis is busy or did not answer.
+    TryAgain,
+}
+
+/// The clocks at the start of a save.
+#[derive(Clone, Copy)]
+struct SaveStart {
+    at_ms: u64,
+    children_cpu_ms: u64,
+}
+
+/// Whether the reply says that an ACL denies the command, or that Redis does not know it.
 fn is_unavailable(reply: &str) -> bool {
     reply.starts_with("NOPERM") || reply.contains("unknown command")
 }
 
+/// Whether the first word is in capitals, as in an error from Redis: `OOM`, `MISCONF`.
+fn has_error_code(reply: &str) -> bool {
+    let first_word = reply.split(' ').next().unwrap_or_default();
+    first_word.chars().all(|c| c.is_ascii_uppercase())
+}
+
+fn is_already_saving(reply: &str) -> bool {
+    reply.contains("in progress") || reply.contains("is active")
+}
+
 impl Run {
-    fn prefix(&self) -> String {
+    fn fill_prefix(&self) -> String {
         self.shards.borrow()[0].prefix.clone()
     }
 
-    /// The keys that filling has left in Redis.
+    /// Returns the name of the key at `index` of a batch, with `{}` for the number of the batch.
+    fn fill_key_template(&self, index: u64) -> String {
+        String::from_utf8_lossy(&key(&self.fill_prefix(), b"{}", index)).into_owned()
+    }
+
+    /// Returns how many keys filling has left in Redis.
     pub(in crate::survival) fn filled_keys(&self) -> u64 {
         self.batches.get() * BATCH
     }
 
+    /// Records how many batches Redis holds, and adjusts the count of acknowledged writes.
     fn set_batches(&self, batches: u64) {
-        let keys = |batches| usize::try_from(batches * BATCH).unwrap_or(usize::MAX);
+        let keys_in = |batches: u64| usize::try_from(batches * BATCH).unwrap_or(usize::MAX);
+        let old_batches = self.batches.replace(batches);
+
         let shard = &mut self.observation.borrow_mut().shards[0];
-        shard.acknowledged =
-            shard.acknowledged + keys(batches) - keys(self.batches.replace(batches));
+        shard.acknowledged = shard.acknowledged + keys_in(batches) - keys_in(old_batches);
     }
 
-    fn record_memory(&self, info: &Info, copied: u64) {
+    /// Updates the recorded data size and peak memory. `copied_bytes` is the copy-on-write memory
+    /// of a save that has ended.
+    fn record_memory(&self, info: &Info, copied_bytes: u64) {
+        let copied_bytes = copied_bytes.max(info.number("current_cow_size"));
+        let used_bytes = info.number("used_memory_rss") + copied_bytes;
+
         self.measure(|capacity| {
             capacity.data_bytes = capacity.data_bytes.max(info.data_bytes());
-            let used = info.number("used_memory_rss") + copied.max(info.number("current_cow_size"));
-            let predicted = capacity
-                .predicted_for_bytes
-                .map(|_| capacity.at_full_size(used.saturating_sub(EMPTY_RSS)));
-            // A prediction from a larger sample replaces an earlier one.
-            // Redis counts the pages of its program too, which the kernel drops before it kills.
-            let used = used.min(capacity.memory_limit_bytes.unwrap_or(u64::MAX));
-            capacity.peak_memory_bytes = predicted.or(capacity.peak_memory_bytes.max(Some(used)));
+            capacity.peak_memory_bytes = if capacity.predicted_for_bytes.is_some() {
+                // A prediction from a larger sample replaces an earlier one.
+                Some(capacity.at_full_size(used_bytes.saturating_sub(EMPTY_RSS)))
+            } else {
+                // Redis also counts its program's pages, which the kernel drops before it kills.
+                let limit_bytes = capacity.memory_limit_bytes.unwrap_or(u64::MAX);
+                capacity.peak_memory_bytes.max(Some(used_bytes.min(limit_bytes)))
+            };
         });
     }
 
     /// Writes until the data takes `bytes`, or until Redis takes no more.
     pub(in crate::survival) async fn fill(&self, master: &Member, bytes: u64) -> Result<Filled> {
-        let (endpoint, step, mut evicted) =
-            (self.deployment.endpoint(master)?, (bytes / 32).min(16 << 20), None);
-        let mut out_of_memory = None;
-        let filled = self.while_it_runs(master, "Redis to fill", async |now, info| {
+        let endpoint = self.deployment.endpoint(master)?;
+        let step_bytes = (bytes / MIN_STEPS).min(MAX_STEP_BYTES);
+        let mut evicted_at_start: Option<u64> = None;
+        let mut oom_reply: Option<String> = None;
+
+        let filling = self.while_it_runs(master, "Redis to fill", async |current, info| {
             self.record_memory(info, 0);
-            if info.number("evicted_keys") > *evicted.get_or_insert(info.number("evicted_keys")) {
+
+            let evicted = info.number("evicted_keys");
+            if evicted > *evicted_at_start.get_or_insert(evicted) {
                 return Ok(Some(Filled::Evicting));
             }
-            if let Some(reply) = out_of_memory.take() {
+            if let Some(reply) = oom_reply.take() {
                 return Ok(Some(Filled::Refused(reply)));
             }
             if info.data_bytes() >= bytes {
                 return Ok(Some(Filled::Done));
             }
-            let is_behind = self
-                .view()
-                .replicas_of(now)
-                .any(|(_, replica)| replica.offset + BUFFERED < info.number("master_repl_offset"));
-            let is_buffered = info.number("aof_buffer_length") > BUFFERED
-                && info.is("aof_last_write_status", "ok");
-            if info.is_saving() || is_behind || is_buffered {
+            if self.must_pause_filling(current, info) {
                 return Ok(None);
             }
-            let (first, count) =
-                (self.batches.get(), step.min(bytes - info.data_bytes()).div_ceil(BATCH_BYTES));
-            let tally = self
-                .deployment
-                .client
-                .fill(&endpoint, &self.prefix(), first..first + count, false)
-                .await?;
-            self.set_batches(first + tally.acknowledged / BATCH);
-            // The next poll shows why a connection broke.
-            match tally.refused.into_keys().find(|reply| {
-                reply
-                    .split(' ')
-                    .next()
-                    .is_some_and(|code| code.chars().all(|c| c.is_ascii_uppercase()))
-            }) {
+
+            let next_bytes = step_bytes.min(bytes - info.data_bytes());
+            match self.write_batches(&endpoint, next_bytes).await? {
                 Some(reply) if is_unavailable(&reply) => {
                     Err(Error::Untested(format!("Redis cannot be filled: {reply}")))
                 }
-                // The next poll shows whether it has evicted keys first.
+                // The next poll shows whether Redis has evicted keys first.
                 Some(reply) if reply.starts_with("OOM") => {
-                    out_of_memory = Some(reply);
+                    oom_reply = Some(reply);
                     Ok(None)
                 }
-                reply => {
-                    Ok(reply.filter(|reply| !reply.starts_with("LOADING")).map(Filled::Refused))
-                }
+                Some(reply) if !reply.starts_with("LOADING") => Ok(Some(Filled::Refused(reply))),
+                _ => Ok(None),
             }
         });
-        Ok(filled.await?.unwrap_or(Filled::Ended))
+        Ok(filling.await?.unwrap_or(Filled::Ended))
+    }
+
+    /// Whether the master is saving, or its replicas or its append-only file must catch up.
+    fn must_pause_filling(&self, master: &Member, info: &Info) -> bool {
+        let master_offset = info.number("master_repl_offset");
+        let replica_lags = self
+            .view()
+            .replicas_of(master)
+            .any(|(_, replica)| replica.offset + MAX_BUFFERED_BYTES < master_offset);
+        let file_lags = info.number("aof_buffer_length") > MAX_BUFFERED_BYTES
+            && info.is("aof_last_write_status", "ok");
+        info.is_saving() || replica_lags || file_lags
+    }
+
+    /// Adds about `bytes` of data. Returns an error with which Redis refused a write, if any.
+    async fn write_batches(&self, endpoint: &Endpoint, bytes: u64) -> Result<Option<String>> {
+        let first = self.batches.get();
+        let batches = first..first + bytes.div_ceil(BATCH_BYTES);
+        let tally =
+            self.deployment.client.fill(endpoint, &self.fill_prefix(), batches, false).await?;
+        self.set_batches(first + tally.acknowledged / BATCH);
+
+        // A broken connection has no error code. The next poll shows why it broke.
+        Ok(tally.refused.into_keys().find(|reply| has_error_code(reply)))
     }
 
     /// Deletes the last keys, so that a full Redis accepts writes again.
     pub(in crate::survival) async fn make_room(&self, master: &Member) -> Result {
-        let (last, endpoint) = (self.batches.get(), self.deployment.endpoint(master)?);
-        let first = last.saturating_sub(scale(last, 2, 100).max(24));
-        let keys = (0..BATCH)
-            .map(|index| String::from_utf8_lossy(&key(&self.prefix(), b"{}", index)).into_owned());
-        let args = ["DEL".to_owned()].into_iter().chain(keys).collect();
+        let batches = self.batches.get();
+        let endpoint = self.deployment.endpoint(master)?;
+        let freed_batches = scale(batches, FREED_PERCENT, 100).max(MIN_FREED_BATCHES);
+        let kept_batches = batches.saturating_sub(freed_batches);
+
+        let mut args = vec!["DEL".to_owned()];
+        args.extend((0..BATCH).map(|index| self.fill_key_template(index)));
         let deletion = Load {
             args,
-            from: FIRST_BATCH + first,
-            to: FIRST_BATCH + last,
+            from: FIRST_BATCH + kept_batches,
+            to: FIRST_BATCH + batches,
             value_bytes: 0,
             value_spread: 0,
         };
-        if let Some(reply) = self
-            .deployment
-            .client
-            .load(&endpoint, deletion)
-            .await?
-            .refused
-            .keys()
-            .find(|reply| is_unavailable(reply))
-        {
+        let tally = self.deployment.client.load(&endpoint, deletion).await?;
+        if let Some(reply) = tally.refused.keys().find(|reply| is_unavailable(reply)) {
             return Err(Error::Untested(format!(
                 "Redis is full, and no key can be deleted: {reply}"
             )));
         }
-        self.set_batches(first);
+
+        self.set_batches(kept_batches);
         Ok(())
     }
 
-    /// Makes Redis save and waits for the end, optionally while keys all over the data set are
-    /// overwritten. `None` if Redis ends.
+    /// Makes Redis save and waits for the end. With `overwrites`, keys all over the data set are
+    /// overwritten meanwhile. Returns `None` if the Redis process ends.
     pub(in crate::survival) async fn save(
         &self,
         master: &Member,
         save: Save,
         overwrites: bool,
     ) -> Result<Option<Saved>> {
-        let (command, status, copied) = match save {
-            Save::Snapshot => ("BGSAVE", "rdb_last_bgsave_status", "rdb_last_cow_size"),
-            Save::Rewrite => ("BGREWRITEAOF", "aof_last_bgrewrite_status", "aof_last_cow_size"),
-        };
-        let (client, endpoint) = (&self.deployment.client, self.deployment.endpoint(master)?);
-        let (mut began, mut written) = (None, 0);
+        let endpoint = self.deployment.endpoint(master)?;
+        let mut started: Option<SaveStart> = None;
+        let mut overwritten = 0;
+
         self.while_it_runs(master, "Redis to save", async |_, info| {
-            let Some((began_ms, cpu_ms)) = began else {
-                match client.command(&endpoint, &[command]).await?.answer {
-                    Answer::Refused(reply) if is_unavailable(&reply) => {
-                        return Err(Error::Untested(format!(
-                            "this event needs {command}: {reply}"
-                        )));
+            let children_cpu_ms = info.cpu_ms("_children");
+            let Some(start) = started else {
+                match self.request_save(&endpoint, save).await? {
+                    SaveReply::Started => {
+                        let at_ms = self.deployment.now_ms();
+                        started = Some(SaveStart { at_ms, children_cpu_ms });
                     }
-                    Answer::Value(_) => {
-                        began = Some((self.deployment.now_ms(), info.cpu_ms("_children")));
-                    }
-                    Answer::Refused(reply)
-                        if reply.starts_with("ERR")
-                            && !reply.contains("in progress")
-                            && !reply.contains("is active") =>
-                    {
-                        return Ok(Some(Saved { succeeded: false, cpu_ms: 0 }));
-                    }
-                    _ => {}
+                    SaveReply::Failed => return Ok(Some(Saved { succeeded: false, cpu_ms: 0 })),
+                    SaveReply::TryAgain => {}
                 }
                 return Ok(None);
             };
+
             if !info.is_saving() {
-                self.record_memory(info, info.number(copied));
+                self.record_memory(info, info.number(save.copied_bytes_field()));
                 return Ok(Some(Saved {
-                    succeeded: info.is(status, "ok"),
-                    cpu_ms: info.cpu_ms("_children").saturating_sub(cpu_ms),
+                    succeeded: info.is(save.status_field(), "ok"),
+                    cpu_ms: children_cpu_ms.saturating_sub(start.children_cpu_ms),
                 }));
             }
             self.record_memory(info, 0);
-            let due =
-                (self.deployment.now_ms() - began_ms).min(self.filled_keys() / KEYS_PER_OVERWRITE);
-            if overwrites && due > written {
-                // One key of each batch: neighbours share their pages.
-                let key = String::from_utf8_lossy(&key(&self.prefix(), b"{}", 0)).into_owned();
-                let args = ["SET", &key, "{value}", "XX"].map(Into::into).into();
-                let (from, to) = (FIRST_BATCH + written, FIRST_BATCH + due);
-                client
-                    .load(
-                        &endpoint,
-                        Load { args, from, to, value_bytes: VALUE_BYTES, value_spread: 0 },
-                    )
-                    .await?;
-                written = due;
-                self.measure(|capacity| capacity.writes_during_save = Some(written));
+
+            // One write is due each millisecond, up to the limit for a data set of this size.
+            let elapsed_ms = self.deployment.now_ms() - start.at_ms;
+            let due = elapsed_ms.min(self.filled_keys() / KEYS_PER_OVERWRITE);
+            if overwrites && due > overwritten {
+                self.overwrite_batches(&endpoint, overwritten..due).await?;
+                overwritten = due;
+                self.measure(|capacity| capacity.writes_during_save = Some(overwritten));
             }
             Ok(None)
         })
         .await
     }
 
-    /// How many of the filled keys this master lacks.
+    async fn request_save(&self, endpoint: &Endpoint, save: Save) -> Result<SaveReply> {
+        let command = save.command();
+        let answer = self.deployment.client.command(endpoint, &[command]).await?.answer;
+        match answer {
+            Answer::Value(_) => Ok(SaveReply::Started),
+            Answer::Refused(reply) if is_unavailable(&reply) => {
+                Err(Error::Untested(format!("this event needs {command}: {reply}")))
+            }
+            Answer::Refused(reply) if reply.starts_with("ERR") && !is_already_saving(&reply) => {
+                Ok(SaveReply::Failed)
+            }
+            _ => Ok(SaveReply::TryAgain),
+        }
+    }
+
+    /// Overwrites one key of each batch. Neighbouring keys share their memory pages.
+    async fn overwrite_batches(&self, endpoint: &Endpoint, batches: Range<u64>) -> Result {
+        let first_key = self.fill_key_template(0);
+        let load = Load {
+            args: ["SET", first_key.as_str(), "{value}", "XX"].map(str::to_owned).into(),
+            from: FIRST_BATCH + batches.start,
+            to: FIRST_BATCH + batches.end,
+            value_bytes: VALUE_BYTES,
+            value_spread: 0,
+        };
+        self.deployment.client.load(endpoint, load).await?;
+        Ok(())
+    }
+
+    /// Returns how many of the filled keys this master lacks.
     pub(super) async fn missing_keys(&self, master: &Member) -> Result<u64> {
-        if self.batches.get() == 0 {
+        let batches = self.batches.get();
+        if batches == 0 {
             return Ok(0);
         }
-        let found = self
-            .deployment
-            .client
-            .fill(&self.deployment.endpoint(master)?, &self.prefix(), 0..self.batches.get(), true)
-            .await?;
-        match found.refused.into_keys().chain(found.first_unknown).next() {
-            Some(why) => Err(Error::Undecided(format!(
-                "the data set of {} could not be read back: {why}",
+
+        let endpoint = self.deployment.endpoint(master)?;
+        let prefix = self.fill_prefix();
+        let only_count = true;
+        let tally = self.deployment.client.fill(&endpoint, &prefix, 0..batches, only_count).await?;
+
+        match tally.refused.into_keys().next().or(tally.first_unknown) {
+            Some(reason) => Err(Error::Undecided(format!(
+                "the data set of {} could not be read back: {reason}",
                 master.pod
             ))),
-            None => Ok(self.filled_keys() - found.acknowledged),
+            None => Ok(self.filled_keys() - tally.acknowledged),
         }
     }
 }

@@ -1,5 +1,7 @@
-//! Notices pods that last until the end of their grace period, whatever deleted them. A pod takes
-//! its exit codes with it, so time decides.
+//! Notices pods that use up their whole termination grace period, whatever deleted them.
+//!
+//! The exit codes of a pod disappear with the pod, so this is decided from the times of the polls
+//! that saw it.
 
 use super::Run;
 use crate::{
@@ -9,72 +11,82 @@ use crate::{
 use serde_json::Value;
 use std::{collections::BTreeMap, time::Duration};
 
-/// The kubelet gives every container this long, and may report its end as much later.
-const LEAST_GRACE: Duration = Duration::from_secs(2);
+/// The kubelet gives every container at least this long, and may report its end this much later.
+const MIN_GRACE: Duration = Duration::from_secs(2);
 
 /// The pods of the last poll, by UID.
 pub(super) type Sightings = BTreeMap<String, Sighting>;
 
+/// The times at which polls saw one pod, and in which state.
 #[derive(Default)]
 pub(super) struct Sighting {
     pod: String,
     grace: Duration,
-    /// The last poll at which it was not terminating.
+    /// The last poll at which the pod was not terminating.
     serving_ms: u64,
-    /// The first poll at which it was.
+    /// The first poll at which the pod was terminating.
     terminating_ms: Option<u64>,
-    last_ms: u64,
-    /// The containers that were last seen to keep it from ending, and when.
-    running: (Vec<String>, u64),
+    /// The last poll at which the pod existed.
+    last_seen_ms: u64,
+    /// The containers that were last seen to keep the pod from ending.
+    blocking_containers: Vec<String>,
+    /// The poll that saw those containers.
+    blocking_ms: u64,
 }
 
 impl Sighting {
     fn update(&mut self, pod: &Value, is_terminating: bool, at_ms: u64) {
-        self.last_ms = at_ms;
+        self.last_seen_ms = at_ms;
         if !is_terminating {
             self.serving_ms = at_ms;
             return;
         }
         self.terminating_ms.get_or_insert(at_ms);
-        // Native sidecars get SIGTERM only after the other containers have ended.
-        let running = ContainerStatus::lasting(pod).filter(ContainerStatus::is_running);
-        let has_main = running.clone().any(|status| status.kind == ContainerKind::Main);
-        let names: Vec<String> = running
-            .filter(|status| !has_main || status.kind == ContainerKind::Main)
-            .map(|status| status.name.into())
-            .collect();
+
         // After the deadline, the containers that are killed together end one by one.
-        if !names.is_empty() && self.terminating_for(at_ms) < self.grace.max(LEAST_GRACE) {
-            self.running = (names, at_ms);
+        let is_before_deadline = self.terminating_for(at_ms) < self.grace.max(MIN_GRACE);
+        let containers = containers_that_delay_termination(pod);
+        if is_before_deadline && !containers.is_empty() {
+            self.blocking_containers = containers;
+            self.blocking_ms = at_ms;
         }
     }
 
+    /// Returns how long the pod had been seen terminating at this time.
     fn terminating_for(&self, until_ms: u64) -> Duration {
-        Duration::from_millis(until_ms.saturating_sub(self.terminating_ms.unwrap_or(until_ms)))
+        let since_ms = self.terminating_ms.unwrap_or(until_ms);
+        Duration::from_millis(until_ms.saturating_sub(since_ms))
     }
 
-    /// `None` if the pod ended in time. Otherwise the containers that were seen to run until the
-    /// end. A pause between polls proves nothing.
+    /// Returns the pod and name of each container that was seen to run until the end of the grace
+    /// period. `None` if the pod ended in time, or if only a gap between polls suggests otherwise.
     fn overdue(self, fault_ms: u64, gone_ms: u64) -> Option<Vec<(String, String)>> {
-        let at_most = Duration::from_millis(gone_ms.saturating_sub(self.serving_ms.max(fault_ms)));
-        if at_most < self.grace || self.terminating_for(self.last_ms) + LEAST_GRACE < self.grace / 2
-        {
+        let earliest_deletion_ms = self.serving_ms.max(fault_ms);
+        let longest_possible = Duration::from_millis(gone_ms.saturating_sub(earliest_deletion_ms));
+        let observed = self.terminating_for(self.last_seen_ms);
+        if longest_possible < self.grace || observed + MIN_GRACE < self.grace / 2 {
             return None;
         }
-        let ran = self.terminating_for(self.running.1);
-        let is_proven = ran
-            >= (self.grace / 2)
-                .max(self.grace.saturating_sub(2 * LEAST_GRACE))
-                .max(LEAST_GRACE / 2);
-        Some(
-            self.running
-                .0
-                .into_iter()
-                .filter(|_| is_proven)
-                .map(|name| (self.pod.clone(), name))
-                .collect(),
-        )
+
+        // A container is blamed only if a poll saw it running close to the deadline.
+        let close_to_deadline =
+            self.grace.saturating_sub(2 * MIN_GRACE).max(self.grace / 2).max(MIN_GRACE / 2);
+        if self.terminating_for(self.blocking_ms) < close_to_deadline {
+            return Some(Vec::new());
+        }
+        Some(self.blocking_containers.into_iter().map(|name| (self.pod.clone(), name)).collect())
     }
+}
+
+/// Returns the names of the running main containers, or of the running native sidecars if there are
+/// none. Native sidecars get SIGTERM only after the other containers have ended.
+fn containers_that_delay_termination(pod: &Value) -> Vec<String> {
+    let running = ContainerStatus::lasting(pod).filter(ContainerStatus::is_running);
+    let has_main = running.clone().any(|status| status.kind == ContainerKind::Main);
+    running
+        .filter(|status| !has_main || status.kind == ContainerKind::Main)
+        .map(|status| status.name.into())
+        .collect()
 }
 
 impl Run {
@@ -84,27 +96,29 @@ impl Run {
         let mut sightings = self.sightings.borrow_mut();
         for member in &view.members {
             let pod = self.deployment.pod(member);
-            let new = || Sighting {
+            let sighting = sightings.entry(member.uid.clone()).or_insert_with(|| Sighting {
                 pod: member.pod.clone(),
                 grace: grace_period(&pod.json),
                 serving_ms: view.at_ms,
                 ..Sighting::default()
-            };
-            sightings.entry(member.uid.clone()).or_insert_with(new).update(
-                &pod.json,
-                member.terminating,
-                view.at_ms,
-            );
+            });
+            sighting.update(&pod.json, member.terminating, view.at_ms);
         }
+
+        let (present, gone): (Sightings, Sightings) = std::mem::take(&mut *sightings)
+            .into_iter()
+            .partition(|(_, sighting)| sighting.last_seen_ms == view.at_ms);
+        *sightings = present;
+
         let is_graceful =
             self.observation.borrow().event.is_some_and(|event| event.spec().graceful);
-        let (left, gone): (Sightings, Sightings) = std::mem::take(&mut *sightings)
-            .into_iter()
-            .partition(|(_, pod)| pod.last_ms == view.at_ms);
-        *sightings = left;
-        for pod in gone.into_values().filter(|_| is_graceful) {
+        if !is_graceful {
+            return;
+        }
+
+        for sighting in gone.into_values() {
             self.update_fault(|fault| {
-                if let Some(containers) = pod.overdue(fault.at_ms, self.deployment.now_ms()) {
+                if let Some(containers) = sighting.overdue(fault.at_ms, self.deployment.now_ms()) {
                     fault.outlived_grace = true;
                     fault.overdue.extend(containers);
                 }

@@ -1,7 +1,11 @@
 //! Finds the workloads that belong to the Redis under test: first from the manifests, then from
 //! what the running servers report.
+//!
+//! The manifests often do not show which replica or Sentinel belongs to which master. A run
+//! therefore starts with every candidate ([`peers`]), and drops the unrelated ones once the pods
+//! are up.
 
-use super::{Plan, Run};
+use super::{Plan, Run, probes::field_or};
 use crate::{
     manifest::{Object, Roles, Workload, roles},
     survival::{
@@ -9,127 +13,148 @@ use crate::{
         deadline::Timeouts,
         deployment::Server,
         login::Access,
-        view::{Member, Topology, View},
+        view::{Member, Redis, Topology, View},
     },
 };
 use k8s_openapi::api::core::v1::{Container, PodSpec};
 use serde::Deserialize as _;
 use std::{collections::BTreeSet, rc::Rc};
 
-fn may_replicate(redis: &roles::Redis) -> bool {
-    redis.replicates || redis.hidden_start.is_some() || redis.is_cluster()
-}
+const SENTINEL_PORT: u16 = 26379;
+/// Kubernetes' default for `terminationGracePeriodSeconds`.
+const DEFAULT_GRACE_S: u64 = 30;
+const MAX_GRACE_S: u64 = 86_400;
 
-/// The Redis itself, then each Redis and Sentinel that may belong to it. The flag is set for
-/// Sentinels.
+/// Returns the Redis itself, then each Redis and Sentinel that may belong to it. The `bool` is true
+/// for a Sentinel.
 pub(crate) fn peers<'r>(
     roles: &'r Roles,
     redis: &'r roles::Redis,
 ) -> Vec<(&'r roles::Server, bool)> {
     let namespace = &redis.server.id.workload.namespace;
-    let is_near = |server: &roles::Server| {
-        server.id.workload.namespace == *namespace
-            || server
-                .configured_masters()
-                .any(|host| host.split('.').skip(1).any(|label| label == namespace))
-    };
-    let others = roles.redis.iter().filter(|other| {
-        other.server.id != redis.server.id && (may_replicate(other) || may_replicate(redis))
-    });
+    let mut candidates = Vec::new();
+
+    for other in &roles.redis {
+        if other.server.id != redis.server.id && (may_replicate(other) || may_replicate(redis)) {
+            candidates.push((&other.server, false));
+        }
+    }
+
     // A Cluster needs no Sentinels, so those that do not name it belong to another Redis if there
     // is one.
-    let takes_any = !redis.is_cluster()
-        || roles.redis.iter().filter(|other| is_near(&other.server)).all(roles::Redis::is_cluster);
-    let sentinels = roles.sentinels.iter().map(|sentinel| &sentinel.server);
-    let sentinels = sentinels.filter(|server| {
-        takes_any
-            || server.id.workload == redis.server.id.workload
-            || server.names_as_master(&redis.server)
+    let mut nearby = roles.redis.iter().filter(|other| reaches_namespace(&other.server, namespace));
+    let takes_any_sentinel = !redis.is_cluster() || nearby.all(roles::Redis::is_cluster);
+    for sentinel in &roles.sentinels {
+        let server = &sentinel.server;
+        let is_in_same_pod = server.id.workload == redis.server.id.workload;
+        if takes_any_sentinel || is_in_same_pod || server.names_as_master(&redis.server) {
+            candidates.push((server, true));
+        }
+    }
+
+    candidates.retain(|(server, _)| {
+        server.replicas != Some(0)
+            && (reaches_namespace(server, namespace) || redis.server.names_as_master(server))
     });
-    let others =
-        others.map(|other| (&other.server, false)).chain(sentinels.map(|server| (server, true)));
-    let others = others.filter(|(server, _)| {
-        server.replicas != Some(0) && (is_near(server) || redis.server.names_as_master(server))
-    });
-    [(&redis.server, false)].into_iter().chain(others).collect()
+    candidates.insert(0, (&redis.server, false));
+    candidates
 }
 
-/// Why the event cannot happen to this Redis, if the manifests alone show that.
+fn may_replicate(redis: &roles::Redis) -> bool {
+    redis.replicates || redis.hidden_start.is_some() || redis.is_cluster()
+}
+
+/// Whether the server runs in the namespace, or the DNS name of its master contains the namespace.
+fn reaches_namespace(server: &roles::Server, namespace: &str) -> bool {
+    let is_in_namespace = |host: &String| host.split('.').skip(1).any(|label| label == namespace);
+    server.id.workload.namespace == namespace || server.configured_masters().any(is_in_namespace)
+}
+
+/// Returns why the event cannot happen to this Redis, if the manifests alone show that.
 pub(crate) fn unmet_need(roles: &Roles, redis: &roles::Redis, event: Event) -> Option<String> {
     let is_single =
         redis.server.replicas.is_some_and(|pods| pods <= 1) && peers(roles, redis).len() == 1;
-    (is_single && event.spec().needs.has_several_pods())
-        .then(|| format!("{} is a single Redis", redis.server.id.workload))
+    if is_single && event.spec().needs.has_several_pods() {
+        return Some(format!("{} is a single Redis", redis.server.id.workload));
+    }
+    None
 }
 
-/// The peers that can run on this target.
+/// Returns the peers that can run on this target.
 pub(super) fn servers(plan: &Plan) -> Vec<Rc<Server>> {
-    let server = |(role, is_sentinel): (&roles::Server, bool)| {
-        let left_out =
-            plan.applied.without_program.iter().filter(|without| without.owner == role.id.workload);
-        let access =
-            Access::new(&plan.set, &plan.roles, role, is_sentinel, &plan.config, &plan.redactor);
-        let serves_when_unhealthy =
-            plan.set.get(&role.id.workload).is_some_and(Object::serves_when_unhealthy);
-        Rc::new(Server {
-            role: role.clone(),
-            is_sentinel,
-            access,
-            serves_when_unhealthy,
-            left_out: left_out.map(|without| without.container.clone()).collect(),
-        })
-    };
-    let beside = sentinel_in_same_container(plan);
-    let all = plan
-        .operated_servers()
-        .unwrap_or_else(|| peers(&plan.roles, &plan.redis))
+    let embedded_sentinel = sentinel_in_same_container(plan);
+    let mut candidates = plan.operated_servers().unwrap_or_else(|| peers(&plan.roles, &plan.redis));
+    if let Some(sentinel) = &embedded_sentinel {
+        candidates.push((sentinel, true));
+    }
+
+    candidates
         .into_iter()
-        .chain(beside.iter().map(|sentinel| (sentinel, true)));
-    all.filter(|(server, _)| plan.missing_image(&server.id).is_none()).map(server).collect()
+        .filter(|(role, _)| plan.missing_image(&role.id).is_none())
+        .map(|(role, is_sentinel)| Rc::new(new_server(plan, role, is_sentinel)))
+        .collect()
 }
 
-/// The Sentinel that the command of the Redis container starts too:
-/// `redis-server & redis-sentinel`.
+fn new_server(plan: &Plan, role: &roles::Server, is_sentinel: bool) -> Server {
+    let access =
+        Access::new(&plan.set, &plan.roles, role, is_sentinel, &plan.config, &plan.redactor);
+    let serves_when_unhealthy =
+        plan.set.get(&role.id.workload).is_some_and(Object::serves_when_unhealthy);
+    let without_image =
+        plan.applied.without_program.iter().filter(|missing| missing.owner == role.id.workload);
+
+    Server {
+        role: role.clone(),
+        is_sentinel,
+        access,
+        serves_when_unhealthy,
+        left_out: without_image.map(|missing| missing.container.clone()).collect(),
+    }
+}
+
+/// Returns the Sentinel that the command of the Redis container also starts, as in
+/// `redis-server & redis-sentinel`. `None` if the manifests have Sentinel containers.
 fn sentinel_in_same_container(plan: &Plan) -> Option<roles::Server> {
     let redis = &plan.redis.server;
-    let container =
-        Container::deserialize(plan.set.get(&redis.id.workload)?.at(&redis.id.pointer)?).ok()?;
-    let script = [container.command, container.args]
-        .into_iter()
-        .flatten()
-        .flatten()
-        .collect::<Vec<_>>()
-        .join("\n");
-    let starts =
+    let container_json = plan.set.get(&redis.id.workload)?.at(&redis.id.pointer)?;
+    let container = Container::deserialize(container_json).ok()?;
+
+    let mut words = container.command.unwrap_or_default();
+    words.extend(container.args.unwrap_or_default());
+    let script = words.join("\n");
+    let starts_sentinel =
         roles::server_commands(&script).iter().any(|command| command.runs == roles::Runs::Sentinel);
-    let sentinel = roles::Server {
-        port: 26379,
+    if !starts_sentinel || !plan.roles.sentinels.is_empty() {
+        return None;
+    }
+
+    Some(roles::Server {
+        port: SENTINEL_PORT,
         tls: None,
         services: Vec::new(),
         config: roles::Config::default(),
         ..redis.clone()
-    };
-    (starts && plan.roles.sentinels.is_empty()).then_some(sentinel)
+    })
 }
 
 impl Plan {
     /// Whether the images of all containers of this workload are available, apart from exporters.
     pub(super) fn can_run(&self, workload: &Object) -> bool {
         let key = workload.key();
+        let exporters = &self.roles.exporters;
         let is_exporter = |name: &str| {
-            self.roles
-                .exporters
-                .iter()
-                .any(|exporter| exporter.id.workload == key && exporter.id.name == name)
+            exporters.iter().any(|exporter| exporter.id.workload == key && exporter.id.name == name)
         };
+
         self.applied
             .without_program
             .iter()
-            .all(|without| without.owner != key || is_exporter(&without.container))
+            .filter(|missing| missing.owner == key)
+            .all(|missing| is_exporter(&missing.container))
     }
 
-    /// The image that keeps this container from running here: its own, or that of an init
-    /// container.
+    /// Returns the unavailable image that keeps this container from running: its own, or that of an
+    /// init container. `None` if the container can run.
     pub(crate) fn missing_image(&self, id: &roles::ContainerId) -> Option<&str> {
         let workload = Workload::of(self.set.get(&id.workload)?)?;
         let mut needed = workload
@@ -137,120 +162,104 @@ impl Plan {
             .filter(|container| self.roles.is_awaited(container) || container.name() == id.name);
         needed
             .find_map(|container| self.applied.left_out(&id.workload, container.name()))
-            .map(|without| without.image.as_str())
+            .map(|missing| missing.image.as_str())
     }
 }
 
-/// The longest times that the peers' pod templates allow.
+/// Returns the longest times that the pod templates of the peers allow.
 pub(super) fn timeouts(plan: &Plan) -> Timeouts {
     let mut timeouts = Timeouts {
         slack: plan.start_timeout.as_secs() * 1000 / 4,
         operator: plan.operator_failover_ms(),
         ..Timeouts::default()
     };
-    for workload in peers(&plan.roles, &plan.redis)
-        .iter()
-        .filter_map(|(server, _)| Workload::of(plan.set.get(&server.id.workload)?))
-    {
+
+    for (server, _) in peers(&plan.roles, &plan.redis) {
+        let Some(workload) = plan.set.get(&server.id.workload).and_then(Workload::of) else {
+            continue;
+        };
         // The API server has refused a template that does not parse.
         let Some(Ok(pod)) = workload.object.at(&workload.pod_spec()).map(PodSpec::deserialize)
         else {
             continue;
         };
-        let min_ready = workload.object.json["spec"]["minReadySeconds"].as_u64().unwrap_or(0);
-        let or = |value: Option<i32>, default| {
-            value.map_or(default, |value| u64::from(value.unsigned_abs()))
-        };
+
+        let min_ready_s = workload.object.json["spec"]["minReadySeconds"].as_u64().unwrap_or(0);
         for container in pod.containers.iter().chain(pod.init_containers.iter().flatten()) {
-            let startup =
-                container.startup_probe.iter().map(|probe| (probe, or(probe.failure_threshold, 3)));
-            let readiness = container
-                .readiness_probe
-                .iter()
-                .map(|probe| (probe, or(probe.success_threshold, 1)));
-            let seconds = startup.chain(readiness).map(|(probe, rounds)| {
-                or(probe.initial_delay_seconds, 0) + or(probe.period_seconds, 10) * rounds
-            });
-            timeouts.probes =
-                timeouts.probes.max((seconds.sum::<u64>() + min_ready).saturating_mul(1000));
+            let probes_ms = (seconds_until_ready(container) + min_ready_s).saturating_mul(1000);
+            timeouts.probes = timeouts.probes.max(probes_ms);
         }
-        timeouts.grace = timeouts.grace.max(
-            pod.termination_grace_period_seconds.map_or(30, i64::unsigned_abs).min(86_400) * 1000,
-        );
+
+        let grace_s =
+            pod.termination_grace_period_seconds.map_or(DEFAULT_GRACE_S, i64::unsigned_abs);
+        timeouts.grace = timeouts.grace.max(grace_s.min(MAX_GRACE_S) * 1000);
     }
     timeouts
 }
 
-/// Whether `server` replicates from `other`, monitors it, or shares a cluster with it.
-fn depends_on(server: &Server, other: &Server, view: &View) -> bool {
-    let theirs = || view.members.iter().filter(|member| other.runs(member));
-    let is_theirs =
-        |host: &String| other.role.is_behind(host) || theirs().any(|member| member.is_at(host));
-    let replicates = view.redis().filter(|(member, _)| server.runs(member)).any(|(_, own)| {
-        own.follows.as_ref().is_some_and(is_theirs)
-            || theirs().filter_map(Member::redis).any(|redis| {
-                own.is_synced_with(redis)
-                    || redis
-                        .myself()
-                        .is_some_and(|node| own.cluster.iter().any(|known| known.id == node.id))
-            })
-    });
-    let mut monitors = view.monitors().filter(|(member, _)| server.runs(member));
-    !other.is_sentinel
-        && (replicates
-            || server.is_sentinel && server.role.id.workload == other.role.id.workload
-            || monitors.any(|(_, monitor)| {
-                is_theirs(&monitor.host) || theirs().any(|member| monitor.names(member))
-            })
-            || server.role.configured_masters().any(is_theirs))
+/// Returns how long the startup and readiness probes of a container may take together.
+fn seconds_until_ready(container: &Container) -> u64 {
+    let mut seconds = 0;
+    if let Some(startup) = &container.startup_probe {
+        seconds += field_or(startup.initial_delay_seconds, 0)
+            + field_or(startup.period_seconds, 10) * field_or(startup.failure_threshold, 3);
+    }
+    if let Some(readiness) = &container.readiness_probe {
+        seconds += field_or(readiness.initial_delay_seconds, 0)
+            + field_or(readiness.period_seconds, 10) * field_or(readiness.success_threshold, 1);
+    }
+    seconds
 }
 
 impl Run {
-    /// Reads how many pods each workload asks for, and which follow a replica. An earlier step may
-    /// have scaled it.
+    /// Reads how many pods each workload asks for, and which workloads follow a replica. The count
+    /// comes from the live object, because an earlier step may have scaled it.
     pub(super) async fn expect_pods(&mut self) -> Result {
         self.expected.chained = self.plan.roles.chained_replicas();
         self.expected.pods.clear();
-        for id in self.deployment.servers.iter().map(|server| &server.role.id) {
+
+        for server in &self.deployment.servers {
+            let id = &server.role.id;
             let live = self.deployment.target.get(&id.workload).await?.unwrap_or_default();
-            let pods = live["spec"]["replicas"]
-                .as_u64()
-                .and_then(|pods| pods.try_into().ok())
-                .unwrap_or(1);
+            let replicas = live["spec"]["replicas"].as_u64();
+            let pods = replicas.and_then(|count| usize::try_from(count).ok()).unwrap_or(1);
             self.expected.pods.push((id.workload.to_string(), id.name.clone(), pods));
         }
         Ok(())
     }
 
-    /// The Sentinels, replicas and proxies whose image is not available, each with workload,
-    /// container and image.
+    /// Returns the workload, container and image of each Sentinel, replica and proxy whose image is
+    /// not available.
     pub(super) fn left_out(&self) -> Vec<(String, String, String)> {
-        let peers = peers(&self.plan.roles, &self.plan.redis)
-            .into_iter()
-            .filter(|(server, is_sentinel)| *is_sentinel || self.replicates(server));
-        let parts = peers
-            .map(|(server, _)| server.id.clone())
-            .chain(self.proxies().into_iter().map(|proxy| proxy.id));
-        parts
-            .filter_map(|id| {
-                Some((
-                    id.workload.to_string(),
-                    id.name.clone(),
-                    self.plan.missing_image(&id)?.to_owned(),
-                ))
-            })
-            .collect()
+        let mut containers = Vec::new();
+        for (server, is_sentinel) in peers(&self.plan.roles, &self.plan.redis) {
+            if is_sentinel || self.replicates(server) {
+                containers.push(server.id.clone());
+            }
+        }
+        containers.extend(self.proxies().into_iter().map(|proxy| proxy.id));
+
+        let mut left_out = Vec::new();
+        for id in containers {
+            if let Some(image) = self.plan.missing_image(&id) {
+                left_out.push((id.workload.to_string(), id.name, image.to_owned()));
+            }
+        }
+        left_out
     }
 
+    /// Whether the manifests configure this server as a replica.
     pub(super) fn replicates(&self, server: &roles::Server) -> bool {
         self.plan.roles.redis.iter().any(|redis| redis.server.id == server.id && redis.replicates)
     }
 
-    /// The workloads for which the result was to stand, and which have not joined this Cluster.
+    /// Returns the workloads that were to share the result of this run, but have not joined its
+    /// Cluster.
     pub(super) fn nodes_outside_cluster(&self) -> Vec<String> {
         if !self.plan.redis.is_cluster() {
             return Vec::new();
         }
+
         let has_joined = |id: &roles::ContainerId| {
             self.deployment.servers.iter().any(|server| server.role.id == *id)
         };
@@ -262,19 +271,20 @@ impl Run {
             .collect()
     }
 
-    /// Lets events hit a master that the Redis under test stands for, if the Cluster has made a
-    /// replica of that Redis.
+    /// If the Redis under test has become a replica in its Cluster, tests a master that shares its
+    /// result instead. Events hit the first of the servers.
     pub(super) fn prefer_master(&mut self) {
         let view = self.view();
-        let has_master = |server: &Server| view.masters().any(|(member, _)| server.runs(member));
         let servers = &mut self.deployment.servers;
-        if view.topology() != Topology::Cluster || has_master(&servers[0]) {
+        if view.topology() != Topology::Cluster || runs_master(&servers[0], &view) {
             return;
         }
-        if let Some(master) = servers.iter().position(|server| {
-            self.plan.represented.contains(&server.role.id) && has_master(server)
-        }) {
-            servers.swap(0, master);
+
+        let substitute = servers.iter().position(|server| {
+            self.plan.represented.contains(&server.role.id) && runs_master(server, &view)
+        });
+        if let Some(index) = substitute {
+            servers.swap(0, index);
             self.observation.get_mut().workload = servers[0].role.id.workload.to_string();
         }
     }
@@ -286,75 +296,149 @@ impl Run {
             self.expected.masters = Some(1);
             return Ok(());
         }
-        let (view, all) = (self.view(), self.deployment.servers.clone());
-        let (mut own, mut rest): (Vec<_>, Vec<_>) =
-            all.iter().cloned().partition(|server| server.role.id == self.plan.redis.server.id);
-        let is_linked = |server: &Server, own: &Server| {
-            depends_on(server, own, &view) || !own.is_sentinel && depends_on(own, server, &view)
-        };
-        while let Some(next) =
-            rest.iter().position(|server| own.iter().any(|own| is_linked(server, own)))
-        {
-            own.push(rest.remove(next));
+
+        // Begin with the Redis under test, and add every server that is linked to the group.
+        let view = self.view();
+        let candidates = &self.deployment.servers;
+        let (mut group, mut others): (Vec<Rc<Server>>, Vec<Rc<Server>>) = candidates
+            .iter()
+            .cloned()
+            .partition(|server| server.role.id == self.plan.redis.server.id);
+        while let Some(index) = others.iter().position(|other| is_linked(other, &group, &view)) {
+            group.push(others.remove(index));
         }
-        let is_orphan = |server: &Server| !all.iter().any(|other| depends_on(server, other, &view));
-        let has_master = |server: &Server| view.masters().any(|(member, _)| server.runs(member));
-        if let Some((_, replica)) = view
-            .replicas()
-            .find(|(member, _)| own[0].runs(member))
-            .filter(|_| !has_master(&own[0]) && is_orphan(&own[0]))
+
+        if let Some((_, replica)) = view.replicas().find(|(member, _)| group[0].runs(member))
+            && !runs_master(&group[0], &view)
+            && is_orphan(&group[0], candidates, &view)
         {
-            let (workload, host) =
-                (&own[0].role.id.workload, replica.follows.as_deref().unwrap_or_default());
+            let workload = &group[0].role.id.workload;
+            let host = replica.follows.as_deref().unwrap_or_default();
             return Err(Error::Untested(format!(
                 "no pod takes writes: {workload} follows {host}, which is not in these manifests"
             )));
         }
-        // A Sentinel or replica that names no Redis of the set is broken. It counts for the Redis
-        // that it can be meant for.
-        let pods = view
-            .members
-            .iter()
-            .filter(|member| own.iter().any(|server| server.runs(member)))
-            .count();
-        let is_only_master = !rest.iter().any(|server| has_master(server));
-        let follows = |server: &Server| server.is_sentinel || self.replicates(&server.role);
-        let has_other_master = |server: &Server| {
-            self.plan.roles.redis.iter().any(|redis| server.role.names_as_master(&redis.server))
-                || view.replicas().any(|(member, redis)| server.runs(member) && redis.link_up)
-                || view
-                    .monitors()
-                    .any(|(member, monitor)| server.runs(member) && monitor.flags == "master")
-        };
-        if pods > 1 || is_only_master {
-            own.extend(rest.into_iter().filter(|server| {
-                follows(server)
-                    && is_orphan(server)
-                    && !has_master(server)
-                    && !has_other_master(server)
-            }));
+
+        // A broken Sentinel or replica counts for the Redis that it was probably meant for.
+        let has_several_members = members_of_group(&group, &view).len() > 1;
+        let is_only_master = !others.iter().any(|other| runs_master(other, &view));
+        if has_several_members || is_only_master {
+            group.extend(others.into_iter().filter(|other| self.is_broken_follower(other, &view)));
         }
-        let members = view
-            .members
-            .iter()
-            .filter(|member| own.iter().any(|server| server.runs(member)))
-            .cloned()
-            .collect();
-        let view = View { members, at_ms: view.at_ms };
-        let monitors = view
-            .monitors()
-            .filter(|(_, monitor)| view.members.iter().any(|member| monitor.names(member)));
-        if view.topology() == Topology::Sentinel {
-            self.deployment.monitored = monitors
-                .map(|(_, monitor)| monitor.name.clone())
-                .collect::<BTreeSet<_>>()
-                .into_iter()
-                .collect();
-        }
-        self.deployment.servers = own;
-        self.latest.replace(view.clone());
+
+        self.keep_only_servers(group, &view);
         Ok(())
     }
+
+    /// Whether the server is a Sentinel or replica that has no master, neither in the manifests nor
+    /// outside them.
+    fn is_broken_follower(&self, server: &Server, view: &View) -> bool {
+        let is_follower = server.is_sentinel || self.replicates(&server.role);
+        if !is_follower || !is_orphan(server, &self.deployment.servers, view) {
+            return false;
+        }
+        if runs_master(server, view) {
+            return false;
+        }
+
+        let names_a_master =
+            self.plan.roles.redis.iter().any(|redis| server.role.names_as_master(&redis.server));
+        let follows_a_master =
+            view.replicas().any(|(member, redis)| server.runs(member) && redis.link_up);
+        let monitors_a_master = view
+            .monitors()
+            .any(|(member, monitor)| server.runs(member) && monitor.flags == "master");
+        !(names_a_master || follows_a_master || monitors_a_master)
+    }
+
+    /// Restricts the deployment and the latest view to these servers.
+    fn keep_only_servers(&mut self, group: Vec<Rc<Server>>, full_view: &View) {
+        let view = View { members: members_of_group(&group, full_view), at_ms: full_view.at_ms };
+
+        if view.topology() == Topology::Sentinel {
+            let master_names: BTreeSet<String> = view
+                .monitors()
+                .filter(|(_, monitor)| view.members.iter().any(|member| monitor.names(member)))
+                .map(|(_, monitor)| monitor.name.clone())
+                .collect();
+            self.deployment.monitored = master_names.into_iter().collect();
+        }
+
+        self.deployment.servers = group;
+        self.latest.replace(view);
+    }
+}
+
+fn members_of<'v>(server: &'v Server, view: &'v View) -> impl Iterator<Item = &'v Member> {
+    view.members.iter().filter(move |member| server.runs(member))
+}
+
+fn members_of_group(group: &[Rc<Server>], view: &View) -> Vec<Member> {
+    let is_in_group = |member: &Member| group.iter().any(|server| server.runs(member));
+    view.members.iter().filter(|member| is_in_group(member)).cloned().collect()
+}
+
+/// Whether one of the server's pods is a master.
+fn runs_master(server: &Server, view: &View) -> bool {
+    view.masters().any(|(member, _)| server.runs(member))
+}
+
+/// Whether the server depends on one of the group, or a Redis of the group depends on the server.
+fn is_linked(server: &Server, group: &[Rc<Server>], view: &View) -> bool {
+    group.iter().any(|other| {
+        depends_on(server, other, view) || (!other.is_sentinel && depends_on(other, server, view))
+    })
+}
+
+/// Whether the server depends on none of the candidates.
+fn is_orphan(server: &Server, candidates: &[Rc<Server>], view: &View) -> bool {
+    !candidates.iter().any(|other| depends_on(server, other, view))
+}
+
+/// Whether `server` replicates from `other`, monitors it, or shares a cluster with it.
+fn depends_on(server: &Server, other: &Server, view: &View) -> bool {
+    if other.is_sentinel {
+        return false;
+    }
+
+    let is_sentinel_in_same_pod =
+        server.is_sentinel && server.role.id.workload == other.role.id.workload;
+    is_sentinel_in_same_pod
+        || replicates_with(server, other, view)
+        || monitors(server, other, view)
+        || server.role.configured_masters().any(|host| is_host_of(host, other, view))
+}
+
+/// Whether a running Redis of `server` follows `other`, is in sync with it, or knows it as a
+/// cluster node.
+fn replicates_with(server: &Server, other: &Server, view: &View) -> bool {
+    for redis in members_of(server, view).filter_map(Member::redis) {
+        let follows = redis.follows.as_ref().is_some_and(|host| is_host_of(host, other, view));
+        let mut peers = members_of(other, view).filter_map(Member::redis);
+        if follows || peers.any(|peer| redis.is_synced_with(peer) || knows_node(redis, peer)) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether `CLUSTER NODES` of the Redis lists the peer.
+fn knows_node(redis: &Redis, peer: &Redis) -> bool {
+    let Some(peer_node) = peer.myself() else { return false };
+    redis.cluster.iter().any(|node| node.id == peer_node.id)
+}
+
+/// Whether a running Sentinel of `server` takes `other` for a master.
+fn monitors(server: &Server, other: &Server, view: &View) -> bool {
+    view.monitors().filter(|(member, _)| server.runs(member)).any(|(_, monitor)| {
+        is_host_of(&monitor.host, other, view)
+            || members_of(other, view).any(|member| monitor.names(member))
+    })
+}
+
+/// Whether the host name or address leads to the server, or to one of its pods.
+fn is_host_of(host: &str, server: &Server, view: &View) -> bool {
+    server.role.is_behind(host) || members_of(server, view).any(|member| member.is_at(host))
 }
 
 #[cfg(test)]

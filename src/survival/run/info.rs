@@ -1,4 +1,5 @@
-//! Follows one Redis process through its `INFO`, and records what the events at a limit measure.
+//! Follows one Redis process through its `INFO`, and records the measurements of the events that
+//! take Redis to a limit, such as `memory-full` and `disk-full`.
 
 use super::Run;
 use crate::{
@@ -11,6 +12,7 @@ use crate::{
     },
     targets::status::container_spec,
 };
+use std::time::Duration;
 
 /// Redis answers late while it forks or grows its hash table.
 const LIMITS: Limits = Limits { connect_ms: 500, answer_ms: 5000 };
@@ -21,40 +23,41 @@ const TIMEOUT_MS: u64 = 600_000;
 pub(in crate::survival) struct Info(String);
 
 impl Info {
-    /// 0 if the field is missing.
+    /// Returns a numeric field, or 0 if the field is missing.
     pub(in crate::survival) fn number(&self, name: &str) -> u64 {
         replies::field(&self.0, name).and_then(|value| value.parse().ok()).unwrap_or(0)
     }
 
+    /// Whether the field has this value.
     pub(super) fn is(&self, name: &str, value: &str) -> bool {
         replies::field(&self.0, name) == Some(value)
     }
 
-    /// User and system time of Redis itself, or with `_children` of its children.
+    /// Returns user plus system CPU time: of Redis itself if `suffix` is empty, and of its child
+    /// processes if it is `_children`.
     pub(in crate::survival) fn cpu_ms(&self, suffix: &str) -> u64 {
-        let of = |kind| {
-            std::time::Duration::try_from_secs_f64(
-                replies::field(&self.0, &format!("used_cpu_{kind}{suffix}"))?.parse().ok()?,
-            )
-            .ok()
-        };
-        ["user", "sys"]
+        let total: Duration = ["user", "sys"]
             .into_iter()
-            .filter_map(of)
-            .sum::<std::time::Duration>()
-            .as_millis()
-            .try_into()
-            .unwrap_or(u64::MAX)
+            .filter_map(|kind| self.duration(&format!("used_cpu_{kind}{suffix}")))
+            .sum();
+        total.as_millis().try_into().unwrap_or(u64::MAX)
     }
 
-    /// The keys in database 0.
+    /// Parses a field that holds seconds.
+    fn duration(&self, name: &str) -> Option<Duration> {
+        let seconds = replies::field(&self.0, name)?.parse().ok()?;
+        Duration::try_from_secs_f64(seconds).ok()
+    }
+
+    /// Returns the number of keys in database 0.
     pub(in crate::survival) fn keys(&self) -> u64 {
+        // The line reads `db0:keys=12,expires=0,avg_ttl=0`.
         let keys = replies::field(&self.0, "db0")
             .and_then(|counts| counts.strip_prefix("keys=")?.split(',').next()?.parse().ok());
         keys.unwrap_or(0)
     }
 
-    /// The memory that counts against `maxmemory`.
+    /// Returns the memory that counts against `maxmemory`.
     pub(super) fn data_bytes(&self) -> u64 {
         self.number("used_memory").saturating_sub(self.number("mem_not_counted_for_evict"))
     }
@@ -72,66 +75,59 @@ impl Run {
         update(self.observation.borrow_mut().capacity.get_or_insert_default())
     }
 
-    /// `None` if the Redis does not answer.
+    /// Returns the member's `INFO`, or `None` if it does not answer.
     pub(in crate::survival) async fn info(&self, member: &Member) -> Result<Option<Info>> {
-        Ok(self
-            .deployment
-            .client
-            .command_within(&self.deployment.endpoint(member)?, &["INFO"], LIMITS)
-            .await?
-            .text()
-            .map(Info))
+        let endpoint = self.deployment.endpoint(member)?;
+        let reply = self.deployment.client.command_within(&endpoint, &["INFO"], LIMITS).await?;
+        Ok(reply.text().map(Info))
     }
 
     /// Records and returns the memory limits of the first master. Fails on a target where nothing
     /// may be filled.
     pub(in crate::survival) async fn read_limits(&self) -> Result<Capacity> {
         self.target().room().await?;
+
         let master = self.master();
         let info = self.info(&master).await?.ok_or_else(|| {
             Error::Untested("Redis does not answer INFO, which this event needs".into())
         })?;
+        let maxmemory = info.number("maxmemory");
+
         let pod = self.deployment.pod(&master);
-        let container = container_spec(&pod.json, &master.container);
-        let limit = container
+        let container_limit = container_spec(&pod.json, &master.container)
             .and_then(|container| Quantity::of(&container["resources"]["limits"]["memory"]).ok())
             .map(Quantity::units);
-        let maxmemory_bytes = Some(info.number("maxmemory")).filter(|bytes| *bytes > 0);
+
+        // For both, 0 means that there is no limit.
         let limits = Capacity {
-            maxmemory_bytes,
-            memory_limit_bytes: limit.filter(|bytes| *bytes > 0),
+            maxmemory_bytes: (maxmemory > 0).then_some(maxmemory),
+            memory_limit_bytes: container_limit.filter(|bytes| *bytes > 0),
             ..Capacity::default()
         };
-        Ok(self.observation.borrow_mut().capacity.insert(limits).clone())
+        self.observation.borrow_mut().capacity = Some(limits.clone());
+        Ok(limits)
     }
 
+    /// Returns the size in bytes of the member's data claim, or `None` if the manifests give none.
     pub(in crate::survival) fn claim_size(&self, member: &Member) -> Option<u64> {
         let id = &self.deployment.server(member).ok()?.role.id;
-        Some(
-            self.plan
-                .roles
-                .redis
-                .iter()
-                .find(|redis| redis.server.id == *id)?
-                .claim_size(&Index::of(&self.plan.set))?
-                .0,
-        )
+        let redis = self.plan.roles.redis.iter().find(|redis| redis.server.id == *id)?;
+        let (bytes, _location) = redis.claim_size(&Index::of(&self.plan.set))?;
+        Some(bytes)
     }
 
+    /// Changes a setting with `CONFIG SET`, so that a sample can stand in for the full data set.
     pub(in crate::survival) async fn configure(
         &self,
         member: &Member,
         name: &str,
         value: u64,
     ) -> Result {
-        let reply = self
-            .deployment
-            .client
-            .command(
-                &self.deployment.endpoint(member)?,
-                &["CONFIG", "SET", name, &value.to_string()],
-            )
-            .await?;
+        let endpoint = self.deployment.endpoint(member)?;
+        let value = value.to_string();
+        let command = ["CONFIG", "SET", name, &value];
+
+        let reply = self.deployment.client.command(&endpoint, &command).await?;
         match reply.answer {
             Answer::Value(_) => Ok(()),
             _ => Err(Error::Untested(format!(
@@ -140,47 +136,52 @@ impl Run {
         }
     }
 
-    /// Polls the process of `member` until `step` has a result. Returns `None`, and records why, if
-    /// the process ends first.
+    /// Polls the process of `member` until `step` has a result. `step` gets the member as the
+    /// latest poll saw it, and its `INFO`. Returns `None`, and records the container's exit, if the
+    /// process ends first.
     pub(in crate::survival) async fn while_it_runs<T>(
         &self,
         member: &Member,
-        what: &str,
+        awaited: &str,
         mut step: impl AsyncFnMut(&Member, &Info) -> Result<Option<T>>,
     ) -> Result<Option<T>> {
-        let until = self.deployment.now_ms() + TIMEOUT_MS;
+        let until_ms = self.deployment.now_ms() + TIMEOUT_MS;
+
         self.watch(async |view| {
-            let now = view.members.iter().find(|now| {
-                (&now.uid, &now.container, now.is_sentinel)
-                    == (&member.uid, &member.container, false)
+            let polled = view.members.iter().find(|other| {
+                other.uid == member.uid && other.container == member.container && !other.is_sentinel
             });
-            let Some(now) = now.filter(|now| !now.is_restart_of(member)) else {
-                self.measure(|capacity| capacity.exit = now.and_then(|now| now.last_exit.clone()));
+            let Some(current) = polled.filter(|polled| !polled.is_restart_of(member)) else {
+                let exit = polled.and_then(|restarted| restarted.last_exit.clone());
+                self.measure(|capacity| capacity.exit = exit);
                 return Ok(Poll::Ready(None));
             };
+
             // A restart shows in the pod's status only after the new process has answered.
-            let info = self
-                .info(member)
-                .await?
-                .filter(|info| member.run_id.as_ref().is_none_or(|id| info.is("run_id", id)));
-            if let Some(result) = match &info {
-                Some(info) => step(now, info).await?,
-                None => None,
-            } {
+            let info = self.info(member).await?.filter(|info| is_from_process(info, member));
+            if let Some(info) = &info
+                && let Some(result) = step(current, info).await?
+            {
                 return Ok(Poll::Ready(Some(result)));
             }
-            if view.at_ms > until {
+
+            if view.at_ms > until_ms {
                 return Err(Error::Undecided(format!(
-                    "waited {} s for {what}: {view}",
+                    "waited {} s for {awaited}: {view}",
                     TIMEOUT_MS / 1000
                 )));
             }
-            // A new text keeps the polls frequent while the data grows.
-            Ok(self.awaiting(
-                format!("{what} ({} MiB)", info.map_or(0, |info| info.data_bytes() >> 20)),
-                until,
-            ))
+
+            // Polls slow down while this text stays the same. The size keeps them frequent while
+            // the data grows.
+            let data_mib = info.map_or(0, |info| info.data_bytes() >> 20);
+            Ok(self.awaiting(format!("{awaited} ({data_mib} MiB)"), until_ms))
         })
         .await
     }
+}
+
+/// Whether the reply has the member's `run_id`. True if the member's is not known.
+fn is_from_process(info: &Info, member: &Member) -> bool {
+    member.run_id.as_ref().is_none_or(|run_id| info.is("run_id", run_id))
 }

@@ -1,5 +1,8 @@
 //! Injects one fault on its victims, with proof that it happened, and heals the faults that do not
 //! heal by themselves.
+//!
+//! A killed container or a deleted pod comes back without help. A frozen process, a cut link or a
+//! stopped node does not, so the run keeps each as a [`Lasting`] fault until it is healed.
 
 use super::Run;
 use crate::{
@@ -19,20 +22,37 @@ use std::{
 
 /// A Redis within reach answers in milliseconds.
 const PING: Limits = Limits { connect_ms: 1000, answer_ms: 1000 };
+/// How long the drain of a single pod may be blocked. A disruption budget lets the next pod go once
+/// another one is ready, and a single pod has no other to wait for.
+const SINGLE_POD_DRAIN: Duration = Duration::from_secs(10);
 
 /// The servers that a fault hits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Victim {
-    /// As for events: see [`Run::victims`].
+    /// The same members that an event hits: see [`Run::victims`].
     Redis,
     Master,
     /// The master that an earlier fault hit.
     OldMaster,
     Replica,
-    /// One outside the master's pod, if there is one.
+    /// A Sentinel outside the master's pod, if there is one.
     Sentinel,
 }
 
+impl Victim {
+    /// The name of this victim in an error message.
+    fn noun(self) -> &'static str {
+        match self {
+            Self::Redis => "pod of Redis",
+            Self::Master => "master",
+            Self::OldMaster => "old master",
+            Self::Replica => "replica",
+            Self::Sentinel => "Sentinel",
+        }
+    }
+}
+
+/// A fault that can be injected into a Redis or a Sentinel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FaultKind {
     Kill,
@@ -40,18 +60,19 @@ pub(crate) enum FaultKind {
     Delete,
     ForceDelete,
     Freeze,
-    /// The whole pod, which stays away.
+    /// Stops the whole pod and keeps it from coming back.
     Stop,
-    /// From the other Redis and Sentinel pods.
+    /// Cuts the pod off from the other Redis and Sentinel pods.
     Isolate,
-    /// From all pods, clients included.
+    /// Cuts the pod off from all pods, clients included.
     Disconnect,
     DrainNode,
     LoseNode,
 }
 
 impl FaultKind {
-    /// The event that takes away as much. It decides which loss the manifests allow.
+    /// Returns the event that is as severe as this fault. It decides which loss the manifests
+    /// allow.
     pub(crate) fn event(self) -> Event {
         match self {
             Self::Kill | Self::Freeze => Event::ContainerKilled,
@@ -67,7 +88,7 @@ impl FaultKind {
 
 /// A connection that shows whether links are cut.
 pub(crate) struct Witness {
-    /// `None` for the client pod.
+    /// The container that sends `PING`; `None` for the client pod.
     from: Option<ContainerRef>,
     to: Endpoint,
 }
@@ -75,41 +96,45 @@ pub(crate) struct Witness {
 /// A fault that lasts until it is healed.
 pub(super) enum Lasting {
     Frozen(ContainerRef),
-    Cut(Vec<Link>, Loss, Option<Box<Witness>>),
+    Cut {
+        links: Vec<Link>,
+        loss: Loss,
+        witness: Option<Box<Witness>>,
+    },
+    /// The node of this name is cordoned.
     Cordoned(String),
+    /// The node of this name is stopped.
     Stopped(String),
+    /// Pods are stopped and kept from coming back.
     Away(Barrier),
 }
 
-/// What keeps stopped pods away.
+/// The means by which stopped pods are kept from coming back.
 pub(super) enum Barrier {
-    /// They are deleted, and their workload cannot replace them. `None` if an earlier fault has
-    /// seen to that.
+    /// The pods are deleted, and their workload cannot replace them. `None` if an earlier fault has
+    /// already suspended the workload.
     Workload(Option<Box<fault::Suspension>>),
-    /// They are deleted, and these nodes take no pods. An operator would undo a change of its
+    /// The pods are deleted, and these nodes take no pods. An operator would undo a change of its
     /// workload.
     Nodes(Vec<String>),
-    /// They stay frozen, and are replaced when the fault is healed.
+    /// The pods stay frozen, and are replaced when the fault is healed.
     Frozen,
     /// This container of a Compose service is stopped until a command starts it.
     Container(ContainerRef),
 }
 
-/// Sends PING from within a container. A refusal is an answer; only silence is none.
+/// Sends PING from within a container. Any output counts as an answer, even an error.
 pub(crate) async fn ping_from(
     target: &dyn Target,
     from: &ContainerRef,
     to: &Endpoint,
 ) -> std::result::Result<Canary, FaultError> {
-    let output = target
-        .exec(
-            from,
-            &["timeout", "1", "redis-cli", "-h", &to.host, "-p", &to.port.to_string(), "PING"],
-            b"",
-        )
-        .await?;
-    let answer =
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).trim().to_owned();
+    let port = to.port.to_string();
+    let command = ["timeout", "1", "redis-cli", "-h", &to.host, "-p", &port, "PING"];
+    let output = target.exec(from, &command, b"").await?;
+
+    let printed = [output.stdout, output.stderr].concat();
+    let answer = String::from_utf8_lossy(&printed).trim().to_owned();
     Ok(if answer.is_empty() {
         Canary::Lost(format!("{} is silent", to.host))
     } else {
@@ -118,63 +143,65 @@ pub(crate) async fn ping_from(
 }
 
 impl Run {
-    /// The members that this victim is at the moment.
+    /// Returns the members that currently have the victim's role. Fails if there are none.
     pub(crate) async fn choose(&self, victim: Victim) -> Result<Vec<Member>> {
         let view = self.poll().await?;
-        let (master, old_master) = (self.master(), self.old_masters().pop());
+        let master = self.master();
+        let old_master = self.old_masters().pop();
         let mut running = view.members.iter().filter(|member| !member.terminating);
-        let (chosen, name) = match victim {
+
+        let chosen = match victim {
             Victim::Redis => {
                 let mut victims = self.victims();
                 victims.retain(|victim| running.clone().any(|member| member.uid == victim.uid));
                 if !victims.is_empty() {
                     return Ok(victims);
                 }
-                (running.find(|member| self.deployment.servers[0].runs(member)), "pod of Redis")
+                running.find(|member| self.deployment.servers[0].runs(member))
             }
-            Victim::Master => (
-                view.masters().map(|(member, _)| member).find(|member| member.uid == master.uid),
-                "master",
-            ),
-            Victim::OldMaster => (
-                running.find(|member| {
-                    !member.is_sentinel
-                        && old_master.as_ref().is_some_and(|old| old.pod == member.pod)
-                }),
-                "old master",
-            ),
-            Victim::Replica => {
-                (view.replicas_of(&master).map(|(member, _)| member).next(), "replica")
+            Victim::Master => {
+                view.masters().map(|(member, _)| member).find(|member| member.uid == master.uid)
             }
-            Victim::Sentinel => (
-                view.sentinels()
-                    .map(|(member, _)| member)
-                    .min_by_key(|member| member.uid == master.uid),
-                "Sentinel",
-            ),
+            Victim::OldMaster => match &old_master {
+                Some(old) => running.find(|member| !member.is_sentinel && member.pod == old.pod),
+                None => None,
+            },
+            Victim::Replica => view.replicas_of(&master).map(|(member, _)| member).next(),
+            Victim::Sentinel => {
+                let sentinels = view.sentinels().map(|(member, _)| member);
+                // `false` sorts first, so a Sentinel in another pod is preferred.
+                sentinels.min_by_key(|member| member.uid == master.uid)
+            }
         };
-        chosen
-            .map(|member| vec![member.clone()])
-            .ok_or_else(|| Error::Untested(format!("there is no {name}: {view}")))
+
+        match chosen {
+            Some(member) => Ok(vec![member.clone()]),
+            None => Err(Error::Untested(format!("there is no {}: {view}", victim.noun()))),
+        }
     }
 
-    /// Starts a fault that no event injects. `like` decides which loss the manifests allow; a
-    /// procedure has none.
-    pub(crate) async fn prepare_fault(&self, like: Option<Event>) -> Result {
+    /// Prepares the run for a fault that is not part of an event. `equivalent_event` decides which
+    /// loss the manifests allow; it is `None` for a procedure.
+    pub(crate) async fn prepare_fault(&self, equivalent_event: Option<Event>) -> Result {
         let view = self.poll().await?;
-        self.logs.follow(&self.deployment, &view, !self.has_faults()).await;
+        let before_event = !self.has_faults();
+        self.logs.follow(&self.deployment, &view, before_event).await;
         self.observe(&view).await?;
+
         let mut observation = self.observation.borrow_mut();
         observation.after = None;
-        like.into_iter().for_each(|event| observation.set_event(event));
+        if let Some(event) = equivalent_event {
+            observation.set_event(event);
+        }
         Ok(())
     }
 
-    /// Returns when the fault has taken effect.
+    /// Injects the fault, and returns when it has taken effect.
     pub(crate) async fn inject_fault(&self, kind: FaultKind, victims: &[Member]) -> Result {
         let first = victims
             .first()
             .ok_or_else(|| Error::Undecided(format!("no pod answers: {}", self.view())))?;
+
         match kind {
             FaultKind::Kill => {
                 self.begin_fault(victims, "is killed");
@@ -194,76 +221,73 @@ impl Run {
             }
             FaultKind::Freeze => {
                 self.begin_fault(victims, "is frozen");
-                let containers: BTreeSet<_> =
-                    victims.iter().map(|victim| self.deployment.container(victim)).collect();
-                try_join_all(
-                    containers.iter().map(|container| fault::freeze(self.target(), container)),
-                )
-                .await?;
-                containers
-                    .into_iter()
-                    .for_each(|container| self.hold(victims, Lasting::Frozen(container)));
-                Ok(())
+                self.freeze_victims(victims).await
             }
             FaultKind::Stop => Box::pin(self.stop(victims, first)).await,
             FaultKind::Isolate => {
-                let (peer, links) = self
-                    .links_to_peers(first)
-                    .ok_or_else(|| Error::Untested(format!("{} has no peer", first.pod)))?;
+                let Some((peer, links)) = self.links_to_peers(first) else {
+                    return Err(Error::Untested(format!("{} has no peer", first.pod)));
+                };
                 self.begin_fault(victims, "is isolated");
-                self.cut(victims, links, Loss::Every, Some(self.witness(&peer, first)?)).await
+                let witness = self.witness(&peer, first)?;
+                self.cut(victims, links, Loss::Every, Some(witness)).await
             }
             FaultKind::Disconnect => self.disconnect(first).await,
             FaultKind::DrainNode => {
-                // A disruption budget lets the next pod go once another one is ready. A single pod
-                // has no other to wait for.
-                self.drain(
-                    first,
-                    if self.view().members.len() == 1 {
-                        Duration::from_secs(10)
-                    } else {
-                        fault::DRAIN
-                    },
-                )
-                .await
+                let is_single = self.view().members.len() == 1;
+                let limit = if is_single { SINGLE_POD_DRAIN } else { fault::DRAIN };
+                self.drain(first, limit).await
             }
             FaultKind::LoseNode => self.stop_node(first, "is lost").await,
         }
     }
 
+    async fn freeze_victims(&self, victims: &[Member]) -> Result {
+        let containers: BTreeSet<_> =
+            victims.iter().map(|victim| self.deployment.container(victim)).collect();
+        try_join_all(containers.iter().map(|container| fault::freeze(self.target(), container)))
+            .await?;
+
+        for container in containers {
+            self.hold(victims, Lasting::Frozen(container));
+        }
+        Ok(())
+    }
+
+    /// Sends SIGTERM to one victim after the other, and records those that needed SIGKILL.
     async fn terminate(&self, victims: &[Member]) -> Result {
         self.order_restarts(victims).await?;
+
         for victim in victims {
-            let (pod, container) = (self.deployment.pod(victim), self.deployment.container(victim));
-            let outlived = self
-                .during(fault::terminate_container(
-                    self.target(),
-                    &container,
-                    fault::grace_period(&pod.json),
-                ))
-                .await?;
-            self.update_fault(|fault| {
-                fault.outlived_grace |= outlived;
-                fault.overdue.extend(outlived.then_some((container.pod, container.container)));
-            });
+            let grace = fault::grace_period(&self.deployment.pod(victim).json);
+            let container = self.deployment.container(victim);
+            let outlived_grace =
+                self.during(fault::terminate_container(self.target(), &container, grace)).await?;
+
+            if outlived_grace {
+                self.update_fault(|fault| {
+                    fault.outlived_grace = true;
+                    fault.overdue.push((container.pod, container.container));
+                });
+            }
             self.deployment.ended.borrow_mut().push(victim.clone());
         }
         Ok(())
     }
 
-    /// Drains the victim's node. `limit` is how long a disruption budget may keep a pod.
+    /// Drains the victim's node. `limit` is how long a disruption budget may block an eviction.
     pub(crate) async fn drain(&self, victim: &Member, limit: Duration) -> Result {
         let members = self.begin_node_fault(victim, "is drained").await?;
         self.hold(&members, Lasting::Cordoned(victim.node.clone()));
         self.during(fault::drain_node(self.target(), &victim.node, limit)).await
     }
 
+    /// Stops the victim's node. `verb` describes the fault in reports: `is lost`.
     pub(in crate::survival) async fn stop_node(&self, victim: &Member, verb: &str) -> Result {
         let members = self.begin_node_fault(victim, verb).await?;
-        self.tracker
-            .borrow_mut()
-            .on_stopped_nodes
-            .extend(members.iter().map(|member| member.pod.clone()));
+        let pods = members.iter().map(|member| member.pod.clone());
+        self.tracker.borrow_mut().on_stopped_nodes.extend(pods);
+
         self.hold(&members, Lasting::Stopped(victim.node.clone()));
         self.during(fault::lose_node(self.target(), &victim.node, NODE_MONITOR)).await
     }
@@ -271,6 +295,7 @@ impl Run {
     /// Records a fault of the victim's node, and returns the members that run there.
     async fn begin_node_fault(&self, victim: &Member, verb: &str) -> Result<Vec<Member>> {
         fault::can_break_nodes(self.target()).await?;
+
         let members: Vec<Member> =
             self.view().members.into_iter().filter(|member| member.node == victim.node).collect();
         self.begin_fault(&members, verb);
@@ -280,39 +305,41 @@ impl Run {
         Ok(members)
     }
 
-    /// One peer of the victim, and the links between the victim's pod and all other Redis and
-    /// Sentinel pods.
+    /// Returns one peer of the victim, preferably one that answers, and the links between the
+    /// victim's pod and all other Redis and Sentinel pods. `None` if there is no other pod.
     pub(in crate::survival) fn links_to_peers(
         &self,
         victim: &Member,
     ) -> Option<(Member, Vec<Link>)> {
         let mut peers = self.view().members;
         peers.retain(|member| member.uid != victim.uid);
+
         let pods: BTreeSet<_> = peers.iter().map(|peer| self.deployment.key(peer)).collect();
         let links =
             pods.iter().flat_map(|pod| Link::both(&self.deployment.key(victim), pod)).collect();
-        Some((peers.into_iter().max_by_key(Member::answers)?, links))
+
+        let peer = peers.into_iter().max_by_key(Member::answers)?;
+        Some((peer, links))
     }
 
+    /// Cuts the links between the victim's pod and every other running pod.
     async fn disconnect(&self, victim: &Member) -> Result {
-        let (own, pods) = (self.deployment.key(victim), self.target().list("Pod", None).await?);
-        let others = pods
+        let victim_pod = self.deployment.key(victim);
+        let pods = self.target().list("Pod", None).await?;
+        let other_pods = pods
             .iter()
             .filter(|pod| pod["status"]["phase"] == "Running")
             .map(fault::key_of)
-            .filter(|pod| *pod != own);
-        let links = others.flat_map(|other| Link::both(&own, &other)).collect();
+            .filter(|pod| *pod != victim_pod);
+        let links = other_pods.flat_map(|other| Link::both(&victim_pod, &other)).collect();
+
         let victims = std::slice::from_ref(victim);
         self.begin_fault(victims, "is cut off from all other pods");
-        self.cut(
-            victims,
-            links,
-            Loss::Every,
-            Some(Witness { from: None, to: self.deployment.endpoint(victim)? }),
-        )
-        .await
+        let witness = Witness { from: None, to: self.deployment.endpoint(victim)? };
+        self.cut(victims, links, Loss::Every, Some(witness)).await
     }
 
+    /// Returns a connection between two members that shows whether their link is cut.
     pub(crate) fn witness(&self, from: &Member, to: &Member) -> Result<Witness> {
         Ok(Witness {
             from: Some(self.deployment.container(from)),
@@ -320,7 +347,8 @@ impl Run {
         })
     }
 
-    /// Makes links lose packets. Without a witness, the caller must prove that they do.
+    /// Makes links lose packets. Without a `witness` connection, the caller must prove that they
+    /// do.
     pub(crate) async fn cut(
         &self,
         victims: &[Member],
@@ -329,29 +357,28 @@ impl Run {
         witness: Option<Witness>,
     ) -> Result {
         self.target().capability(Capability::Partition).await?;
+
         match &witness {
             Some(witness) => {
                 // On a cluster the links are cut one node after the other.
-                let since = self
-                    .during(fault::cut_off(self.target(), &links, loss, || self.ping(witness)))
-                    .await?;
+                let cutting = fault::cut_off(self.target(), &links, loss, || self.ping(witness));
+                let since = self.during(cutting).await?;
                 self.tracker.borrow_mut().injected = Some(since);
             }
             None => self.during(self.target().cut(&links, loss)).await?,
         }
-        self.hold(victims, Lasting::Cut(links, loss, witness.map(Box::new)));
+
+        self.hold(victims, Lasting::Cut { links, loss, witness: witness.map(Box::new) });
         Ok(())
     }
 
-    async fn ping(
-        &self,
-        Witness { from, to }: &Witness,
-    ) -> std::result::Result<Canary, FaultError> {
-        if let Some(from) = from {
-            return ping_from(self.target(), from, to).await;
+    async fn ping(&self, witness: &Witness) -> std::result::Result<Canary, FaultError> {
+        if let Some(from) = &witness.from {
+            return ping_from(self.target(), from, &witness.to).await;
         }
+
         let began = Instant::now();
-        let reply = self.deployment.client.command_within(to, &["PING"], PING).await?;
+        let reply = self.deployment.client.command_within(&witness.to, &["PING"], PING).await?;
         let is_silent = began.elapsed() >= Duration::from_millis(PING.answer_ms)
             && !matches!(reply.answer, Answer::Value(_));
         Ok(if is_silent {
@@ -361,6 +388,7 @@ impl Run {
         })
     }
 
+    /// Remembers a fault that must be healed later.
     pub(super) fn hold(&self, victims: &[Member], fault: Lasting) {
         self.lasting.borrow_mut().push((victims.to_vec(), fault));
     }
@@ -369,19 +397,22 @@ impl Run {
         !self.lasting.borrow().is_empty()
     }
 
-    /// Whether a fault that is not healed still holds this process.
+    /// Whether a lasting fault still affects this member.
     pub(crate) fn is_held(&self, member: &Member) -> bool {
-        let is_it = |victim: &Member, fault: &Lasting| {
-            victim.uid == member.uid
-                && !(matches!(fault, Lasting::Frozen(_)) && victim.run_id != member.run_id)
-        };
-        self.lasting
-            .borrow()
-            .iter()
-            .any(|(victims, fault)| victims.iter().any(|victim| is_it(victim, fault)))
+        for (victims, fault) in &*self.lasting.borrow() {
+            // A freeze affects one process. The other faults affect every process of the pod.
+            let affects_whole_pod = !matches!(fault, Lasting::Frozen(_));
+            let is_affected = victims.iter().any(|victim| {
+                victim.uid == member.uid && (affects_whole_pod || victim.run_id == member.run_id)
+            });
+            if is_affected {
+                return true;
+            }
+        }
+        false
     }
 
-    /// The pods that faults hold which are not healed.
+    /// Returns the names of the pods that lasting faults have hit.
     pub(crate) fn held_pods(&self) -> Vec<String> {
         self.lasting
             .borrow()
@@ -396,14 +427,14 @@ impl Run {
         self.heal_where(|_| true).await
     }
 
-    /// Opens the links that were cut. A frozen process stays frozen, and a node stays away.
+    /// Restores the links that were cut. A frozen process stays frozen, and a node stays down.
     pub(crate) async fn heal_links(&self) -> Result {
-        self.heal_where(|fault| matches!(fault, Lasting::Cut(..))).await
+        self.heal_where(|fault| matches!(fault, Lasting::Cut { .. })).await
     }
 
-    async fn heal_where(&self, is_meant: impl Fn(&Lasting) -> bool) -> Result {
+    async fn heal_where(&self, should_heal: impl Fn(&Lasting) -> bool) -> Result {
         let faults: Vec<_> =
-            self.lasting.borrow_mut().extract_if(.., |(_, fault)| is_meant(fault)).collect();
+            self.lasting.borrow_mut().extract_if(.., |(_, fault)| should_heal(fault)).collect();
         if faults.is_empty() {
             return Err(Error::Undecided(
                 "there is no such fault to heal: only a freeze, a stop, cut links, and a drained \
@@ -411,39 +442,49 @@ impl Run {
                     .into(),
             ));
         }
-        let target = self.target();
+
         for (victims, fault) in faults.into_iter().rev() {
-            match fault {
-                // A liveness probe may have replaced the frozen process.
-                Lasting::Frozen(container) => match target.is_frozen(&container).await {
-                    Ok(true) => target.thaw(&container).await?,
-                    Ok(false) | Err(TargetError::Missing(_)) => {}
-                    Err(error) => return Err(error.into()),
-                },
-                Lasting::Cut(links, loss, Some(witness)) => {
-                    self.during(fault::reconnect(target, &links, loss, || self.ping(&witness)))
-                        .await?;
-                }
-                Lasting::Cut(links, _, None) => self.during(target.heal(&links)).await?,
-                Lasting::Cordoned(node) => fault::uncordon_node(target, &node).await?,
-                Lasting::Stopped(node) => {
-                    self.during(fault::return_node(target, &node, NODE_MONITOR)).await?;
-                }
-                Lasting::Away(barrier) => Box::pin(self.lift_barrier(&victims, barrier)).await?,
-            }
+            self.heal_one_fault(&victims, fault).await?;
         }
         self.observation.borrow_mut().after = None;
         Ok(())
     }
 
-    /// The masters that faults have hit, each as it was before its fault.
+    async fn heal_one_fault(&self, victims: &[Member], lasting: Lasting) -> Result {
+        let target = self.target();
+        match lasting {
+            // A liveness probe may have replaced the frozen process.
+            Lasting::Frozen(container) => match target.is_frozen(&container).await {
+                Ok(true) => target.thaw(&container).await?,
+                Ok(false) | Err(TargetError::Missing(_)) => {}
+                Err(error) => return Err(error.into()),
+            },
+            Lasting::Cut { links, loss, witness: Some(witness) } => {
+                self.during(fault::reconnect(target, &links, loss, || self.ping(&witness))).await?;
+            }
+            Lasting::Cut { links, witness: None, .. } => self.during(target.heal(&links)).await?,
+            Lasting::Cordoned(node) => fault::uncordon_node(target, &node).await?,
+            Lasting::Stopped(node) => {
+                self.during(fault::return_node(target, &node, NODE_MONITOR)).await?;
+            }
+            Lasting::Away(barrier) => Box::pin(self.lift_barrier(victims, barrier)).await?,
+        }
+        Ok(())
+    }
+
+    /// Returns the masters that faults have hit, each as it was before its fault.
     pub(crate) fn old_masters(&self) -> Vec<Member> {
         let observation = self.observation.borrow();
-        let hits = observation.faults.iter().filter(|fault| fault.pods.contains(&fault.master));
-        hits.filter_map(|fault| {
-            observation.view_before(fault)?.masters().find(|(master, _)| master.pod == fault.master)
-        })
-        .map(|(master, _)| master.clone())
-        .collect()
+        let mut old_masters = Vec::new();
+        for fault in &observation.faults {
+            if fault.pods.contains(&fault.master)
+                && let Some(before) = observation.view_before(fault)
+                && let Some((master, _)) =
+                    before.masters().find(|(master, _)| master.pod == fault.master)
+            {
+                old_masters.push(master.clone());
+            }
+        }
+        old_masters
     }
 }

@@ -1,5 +1,7 @@
-//! Samples `CLIENT LIST` before and after a fault, and assigns each connection to a workload by the
-//! address of its pod.
+//! Watches whether applications listen to Redis before a fault, and listen again after it.
+//!
+//! A workload listens if one of its connections waits for a job or has a subscription. This file
+//! samples `CLIENT LIST`, and assigns each connection to a workload by the address of its pod.
 
 use super::{Run, logs};
 use crate::{
@@ -9,6 +11,7 @@ use crate::{
         Event, Result,
         check::listening::STEADY_MS,
         deployment::LIMITS,
+        fault::key_of,
         listening::{BLOCKING_POPS, Connection, Level, Listener, Listening, Pods, Sample},
         traffic::Answer,
     },
@@ -20,146 +23,192 @@ use std::{
     time::Duration,
 };
 
-const EVERY: Duration = Duration::from_millis(250);
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a worker may take to listen, from its start or from the recovery of Redis.
 const LISTEN_MS: u64 = 30_000;
-/// The same for one that is visibly still starting.
+/// How long a worker may take to listen if it is visibly still starting.
 const SLOW_START_MS: u64 = 50_000;
 /// The kubelet's longest back-off.
 const BACK_OFF_MS: u64 = 300_000;
+/// This many restarts after the recovery each give a worker the whole time to listen again.
+const RESTARTS_WITH_FULL_TIME: usize = 2;
+/// Kubernetes' default for `terminationGracePeriodSeconds`.
+const DEFAULT_GRACE_S: u64 = 30;
+/// The number and the length of the log lines that are kept for each workload.
 const LOG_LINES: usize = 5;
+const LOG_LINE_CHARS: usize = 200;
 /// Errors that healthy clients get.
-const HARMLESS: [&str; 6] = ["ASK", "BUSYGROUP", "ERR", "LOADING", "MOVED", "NOSCRIPT"];
+const HARMLESS_ERRORS: [&str; 6] = ["ASK", "BUSYGROUP", "ERR", "LOADING", "MOVED", "NOSCRIPT"];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum SamplingPhase {
     BeforeFault,
     AfterFault,
 }
 
-/// Why a Redis gave no text.
+/// Why a Redis did not answer a command with text.
 pub(super) enum NoAnswer {
+    /// An ACL denies the command, or Redis does not know it.
     Refused(String),
     Silent,
 }
 
 impl Listener {
+    /// Creates the record of a workload, without samples. `obstacle` says why the workload cannot
+    /// be watched.
     pub(crate) fn of(workload: &Workload<'_>, obstacle: Option<String>) -> Self {
-        let (object, or) = (workload.object, |value: &Value, default| {
-            value.as_u64().unwrap_or(default).min(BACK_OFF_MS)
-        });
-        let grace = object
-            .at(&workload.pod_spec())
-            .map_or(30, |pod| or(&pod["terminationGracePeriodSeconds"], 30));
-        let probe_ms = |name: &str, more: u64| {
-            let probes = workload.containers().filter_map(|container| container.json.get(name));
-            let seconds = probes.map(|probe| {
-                or(&probe["initialDelaySeconds"], 0)
-                    + or(&probe["periodSeconds"], 10) * or(&probe["failureThreshold"], 3)
-            });
-            seconds.max().map_or(0, |seconds| (seconds + more) * 1000).min(BACK_OFF_MS)
+        let object = workload.object;
+        let grace_s = match object.at(&workload.pod_spec()) {
+            Some(pod) => number_or(&pod["terminationGracePeriodSeconds"], DEFAULT_GRACE_S),
+            None => DEFAULT_GRACE_S,
         };
+
         Self {
             workload: [object.kind(), object.namespace(), object.name()].map(str::to_owned),
             restart: object.restart(),
-            startup_ms: probe_ms("startupProbe", 0),
-            liveness_ms: probe_ms("livenessProbe", grace),
+            startup_ms: probe_failure_ms(workload, "startupProbe", 0),
+            liveness_ms: probe_failure_ms(workload, "livenessProbe", grace_s),
             obstacle,
             ..Self::default()
         }
     }
 
-    /// When the wait for its start ends.
+    /// Returns by when the workload must listen for the first time.
     fn start_deadline(&self) -> u64 {
-        let is_starting = |end: &Sample| {
-            end.level.listens()
-                || matches!(end.pods, Pods::Down | Pods::Running) && end.restarts == 0
-        };
-        let unready =
+        // The time counts from when the pod was last seen unready, within its startup probe's time.
+        let last_unready =
             self.before.iter().rfind(|sample| sample.pods == Pods::Running && sample.restarts == 0);
-        let started_ms = unready.map_or(0, |sample| sample.at_ms.min(self.startup_ms));
-        started_ms
-            + if self.before.last().is_some_and(is_starting) { SLOW_START_MS } else { LISTEN_MS }
+        let started_ms = last_unready.map_or(0, |sample| sample.at_ms.min(self.startup_ms));
+
+        let is_slow = self.before.last().is_some_and(is_still_starting);
+        let wait_ms = if is_slow { SLOW_START_MS } else { LISTEN_MS };
+        started_ms + wait_ms
     }
 
-    /// By when it must listen again. Its first two starts after the recovery each get the whole
-    /// time.
-    fn deadline(&self, wait_ms: u64) -> u64 {
-        let starts = self
+    /// Returns by when the workload must listen again, counted from the recovery of Redis.
+    fn recovery_deadline(&self, wait_ms: u64) -> u64 {
+        let restarts_ms: Vec<u64> = self
             .after
             .windows(2)
             .filter(|pair| pair[1].restarts > pair[0].restarts)
-            .map(|pair| pair[1].at_ms);
-        let (starts, end) =
-            (Vec::from_iter(starts.take(2)), self.after.last().copied().unwrap_or_default());
-        if starts.len() < 2 && end.pods == Pods::BackingOff {
+            .map(|pair| pair[1].at_ms)
+            .take(RESTARTS_WITH_FULL_TIME)
+            .collect();
+
+        let is_backing_off =
+            self.after.last().is_some_and(|sample| sample.pods == Pods::BackingOff);
+        if is_backing_off && restarts_ms.len() < RESTARTS_WITH_FULL_TIME {
             return wait_ms + self.liveness_ms + BACK_OFF_MS;
         }
-        starts.last().unwrap_or(&self.liveness_ms) + wait_ms
+
+        let counted_from_ms = restarts_ms.last().copied().unwrap_or(self.liveness_ms);
+        counted_from_ms + wait_ms
     }
 
-    /// The samples of a phase; `None` if it needs no more.
-    fn series(&mut self, phase: Phase) -> Option<&mut Vec<Sample>> {
+    /// Returns the samples of a phase, or `None` if the phase needs no more samples.
+    fn unfinished_samples(&mut self, phase: SamplingPhase) -> Option<&mut Vec<Sample>> {
         match phase {
-            Phase::BeforeFault => Some(&mut self.before),
-            Phase::AfterFault => self.final_result().is_none().then_some(&mut self.after),
+            SamplingPhase::BeforeFault => Some(&mut self.before),
+            SamplingPhase::AfterFault if self.final_result().is_none() => Some(&mut self.after),
+            SamplingPhase::AfterFault => None,
         }
     }
 
-    fn sample(
+    /// Returns a sample of the workload's pods and their connections. Also updates the details
+    /// that are not part of a sample, such as the databases and the last exit code.
+    fn take_sample(
         &mut self,
-        phase: Phase,
+        phase: SamplingPhase,
         at_ms: u64,
         pods: &[Value],
-        connections: &[Connection<'_>],
+        all_connections: &[Connection<'_>],
     ) -> Sample {
-        let own = || {
-            connections
-                .iter()
-                .filter(|connection| pods.iter().any(|pod| has_ip(pod, connection.ip)))
-        };
-        if phase == Phase::BeforeFault {
-            self.databases.extend(own().filter(|one| one.asks_for_jobs()).map(|one| one.database));
+        let connections: Vec<&Connection<'_>> =
+            all_connections.iter().filter(|connection| is_from(connection, pods)).collect();
+
+        // Asking for jobs counts only in the databases that the workload used before the fault.
+        let asking = connections.iter().copied().filter(|connection| connection.asks_for_jobs());
+        if phase == SamplingPhase::BeforeFault {
+            self.databases.extend(asking.clone().map(|connection| connection.database));
         }
-        let is_usual = |one: &&Connection<'_>| {
-            self.databases.is_empty() || self.databases.contains(&one.database)
-        };
-        let (asking, astray): (Vec<&Connection<'_>>, Vec<_>) =
-            own().filter(|one| one.asks_for_jobs()).partition(is_usual);
-        self.wrong_database = astray.first().map(|one| one.database).or(self.wrong_database);
+        let (consumers, in_wrong_database): (Vec<&Connection<'_>>, Vec<_>) =
+            asking.partition(|connection| {
+                self.databases.is_empty() || self.databases.contains(&connection.database)
+            });
+        if let Some(connection) = in_wrong_database.first() {
+            self.wrong_database = Some(connection.database);
+        }
 
         let statuses = || pods.iter().flat_map(ContainerStatus::lasting);
         self.last_exit =
             statuses().find_map(|status| status.exit().or(status.last_exit)).map(|exit| exit.code);
-        self.trouble = pods.iter().find_map(trouble).or(self.trouble.take());
-        self.commands = own()
-            .map(|connection| connection.command.to_uppercase())
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .collect();
-        let state = |pod: &Value| match pod["status"]["phase"].as_str() {
-            Some("Running") if !ContainerStatus::lasting(pod).all(|status| status.is_running()) => {
-                Pods::BackingOff
-            }
-            Some("Running") if own().any(|connection| has_ip(pod, connection.ip)) => {
-                Pods::Connected
-            }
-            Some("Running") if json::holds(pod, "Ready") => Pods::Ready,
-            Some("Running") => Pods::Running,
-            _ => Pods::Down,
+        if let Some(reason) = pods.iter().find_map(why_not_running) {
+            self.trouble = Some(reason);
+        }
+        let commands: BTreeSet<String> =
+            connections.iter().map(|connection| connection.command.to_uppercase()).collect();
+        self.commands = commands.into_iter().collect();
+
+        let level = Level {
+            blocked: consumers.iter().map(|consumer| consumer.level.blocked).sum(),
+            subscriptions: connections
+                .iter()
+                .map(|connection| connection.level.subscriptions)
+                .sum(),
         };
         Sample {
             at_ms,
-            level: Level {
-                blocked: asking.iter().map(|one| one.level.blocked).sum(),
-                subscriptions: own().map(|one| one.level.subscriptions).sum(),
-            },
-            connections: own().count(),
-            popped_s: asking.iter().filter_map(|connection| connection.popped_s).min(),
+            level,
+            connections: connections.len(),
+            popped_s: consumers.iter().filter_map(|consumer| consumer.popped_s).min(),
             restarts: statuses().map(|status| status.restarts).sum(),
-            pods: pods.iter().map(state).min().unwrap_or_default(),
+            pods: pods.iter().map(|pod| pod_state(pod, &connections)).min().unwrap_or_default(),
         }
     }
+}
+
+/// Returns a number from a manifest, or `default`. The cap keeps later arithmetic from overflowing.
+fn number_or(value: &Value, default: u64) -> u64 {
+    value.as_u64().unwrap_or(default).min(BACK_OFF_MS)
+}
+
+/// Returns how long the slowest probe of this kind takes to fail, plus `extra_s`. Returns 0 if no
+/// container has such a probe.
+fn probe_failure_ms(workload: &Workload<'_>, probe_field: &str, extra_s: u64) -> u64 {
+    let probes = workload.containers().filter_map(|container| container.json.get(probe_field));
+    let Some(slowest_s) = probes.map(seconds_until_failure).max() else { return 0 };
+    ((slowest_s + extra_s) * 1000).min(BACK_OFF_MS)
+}
+
+/// Returns how long a probe takes to fail, with Kubernetes' defaults for the fields it lacks.
+fn seconds_until_failure(probe: &Value) -> u64 {
+    number_or(&probe["initialDelaySeconds"], 0)
+        + number_or(&probe["periodSeconds"], 10) * number_or(&probe["failureThreshold"], 3)
+}
+
+/// Whether the workload has begun to listen, or has a pod that is not ready and never restarted.
+fn is_still_starting(sample: &Sample) -> bool {
+    let is_unready = matches!(sample.pods, Pods::Down | Pods::Running);
+    sample.level.listens() || (is_unready && sample.restarts == 0)
+}
+
+fn pod_state(pod: &Value, connections: &[&Connection<'_>]) -> Pods {
+    if pod["status"]["phase"] != "Running" {
+        Pods::Down
+    } else if !ContainerStatus::lasting(pod).all(|status| status.is_running()) {
+        Pods::BackingOff
+    } else if connections.iter().any(|connection| has_ip(pod, connection.ip)) {
+        Pods::Connected
+    } else if json::holds(pod, "Ready") {
+        Pods::Ready
+    } else {
+        Pods::Running
+    }
+}
+
+/// Whether the connection comes from one of these pods.
+fn is_from(connection: &Connection<'_>, pods: &[Value]) -> bool {
+    pods.iter().any(|pod| has_ip(pod, connection.ip))
 }
 
 fn has_ip(pod: &Value, ip: &str) -> bool {
@@ -167,161 +216,167 @@ fn has_ip(pod: &Value, ip: &str) -> bool {
         || json::list(pod, "/status/podIPs").iter().any(|entry| entry["ip"] == ip)
 }
 
-/// Why the pod does not run.
-fn trouble(pod: &Value) -> Option<String> {
-    if let Some(refused) =
-        json::condition(pod, "PodScheduled").filter(|scheduled| scheduled["status"] == "False")
+/// Returns why the pod is unschedulable or a container of it is not ready. `None` if neither is so.
+fn why_not_running(pod: &Value) -> Option<String> {
+    if let Some(scheduled) = json::condition(pod, "PodScheduled")
+        && scheduled["status"] == "False"
     {
-        return Some(json::text(refused, "/message").to_owned());
+        return Some(json::text(scheduled, "/message").to_owned());
     }
+
     let status = ContainerStatus::all(pod).find(|status| !status.ready)?;
-    Some(match status.exit().or(status.last_exit) {
-        Some(exit) => {
-            format!("container {} exits with code {} {}", status.name, exit.code, exit.message)
-                .trim_end()
-                .to_owned()
-        }
-        None => format!("container {} is {}", status.name, status.state),
-    })
+    let Some(exit) = status.exit().or(status.last_exit) else {
+        return Some(format!("container {} is {}", status.name, status.state));
+    };
+    let text = format!("container {} exits with code {} {}", status.name, exit.code, exit.message);
+    Some(text.trim_end().to_owned())
 }
 
 impl Run {
-    /// Before the first fault, waits until each workload listens steadily or has had its time.
+    /// Before the first fault, waits until each workload listens steadily or is past its deadline.
     pub(crate) async fn await_listeners(&self, workloads: Vec<Listener>) -> Result {
-        let (mut listening, began) =
-            (Listening { workloads, ..Listening::default() }, self.deployment.now_ms());
-        let waited: Result = wait::poll(EVERY, async || {
-            listening.other_address =
-                self.sample(&mut listening.workloads, began, Phase::BeforeFault).await?;
-            let open = listening
+        let mut listening = Listening { workloads, ..Listening::default() };
+        let began_ms = self.deployment.now_ms();
+
+        let waited: Result = wait::poll(SAMPLE_INTERVAL, async || {
+            listening.other_address = self
+                .sample_listeners(&mut listening.workloads, began_ms, SamplingPhase::BeforeFault)
+                .await?;
+            let deadlines = listening
                 .workloads
                 .iter()
-                .filter(|one| one.obstacle.is_none() && !one.has_settled());
-            Ok(self.pending("to listen", began, open.map(|one| (one.start_deadline(), one))))
+                .filter(|listener| listener.obstacle.is_none() && !listener.has_settled())
+                .map(|listener| (listener.start_deadline(), listener));
+            Ok(self.awaiting_last_listener("to listen", began_ms, deadlines))
         })
         .await;
         waited?;
-        let calls = self.ask_all(&["INFO", "commandstats"]).await?.unwrap_or_default();
+
+        let stats = self.ask_all(&["INFO", "commandstats"]).await?.unwrap_or_default();
         listening.served_pops =
-            BLOCKING_POPS.iter().any(|command| calls.contains(&format!("cmdstat_{command}:")));
-        self.keep_listening(listening).await
+            BLOCKING_POPS.iter().any(|command| stats.contains(&format!("cmdstat_{command}:")));
+        self.record_listening(listening).await
     }
 
     /// After Redis has recovered, waits until each workload listens again. Without a `limit`, its
     /// probes and restarts extend the time.
     pub(crate) async fn await_listeners_again(&self, limit: Option<Duration>) -> Result {
-        let (mut listening, began) = (
-            self.observation.borrow().listening.clone().unwrap_or_default(),
-            self.deployment.now_ms(),
-        );
-        listening.workloads.iter_mut().for_each(|one| one.after.clear());
+        let mut listening = self.observation.borrow().listening.clone().unwrap_or_default();
+        let began_ms = self.deployment.now_ms();
+        for listener in &mut listening.workloads {
+            listener.after.clear();
+        }
+
         // Only a timeout or a keepalive ends a connection to a lost node.
-        let wait_ms = if self.observation.borrow().event == Some(Event::NodeLost) {
-            2 * LISTEN_MS
-        } else {
-            LISTEN_MS
-        };
+        let is_node_lost = self.observation.borrow().event == Some(Event::NodeLost);
+        let wait_ms = if is_node_lost { 2 * LISTEN_MS } else { LISTEN_MS };
         let limit_ms = limit.and_then(|limit| u64::try_from(limit.as_millis()).ok());
-        let earlier = self.error_counts().await?;
-        let waited: Result = wait::poll(EVERY, async || {
-            self.sample(&mut listening.workloads, began, Phase::AfterFault).await?;
-            let open = listening
-                .workloads
-                .iter()
-                .filter(|one| listening.untestable(one).is_none() && one.final_result().is_none());
-            let deadlines = open
-                .map(|one| (limit_ms.unwrap_or_else(|| one.deadline(wait_ms)) + STEADY_MS, one));
-            Ok(self.pending("to listen again", began, deadlines))
+        let deadline_of = |listener: &Listener| {
+            limit_ms.unwrap_or_else(|| listener.recovery_deadline(wait_ms)) + STEADY_MS
+        };
+        let errors_at_recovery = self.error_counts().await?;
+
+        let waited: Result = wait::poll(SAMPLE_INTERVAL, async || {
+            self.sample_listeners(&mut listening.workloads, began_ms, SamplingPhase::AfterFault)
+                .await?;
+            let undecided = listening.workloads.iter().filter(|listener| {
+                listening.untestable(listener).is_none() && listener.final_result().is_none()
+            });
+            let deadlines = undecided.map(|listener| (deadline_of(listener), listener));
+            Ok(self.awaiting_last_listener("to listen again", began_ms, deadlines))
         })
         .await;
         waited?;
-        listening.errors = self.error_counts().await?;
-        // Until the recovery, the run's own clients got errors too, but never this one.
-        for (code, count) in listening.errors.iter_mut().filter(|(code, _)| *code != "NOGROUP") {
-            *count = count.saturating_sub(earlier.get(code).copied().unwrap_or(0));
-        }
-        listening.errors.retain(|code, count| *count > 0 && !HARMLESS.contains(&code.as_str()));
-        self.keep_listening(listening).await
+
+        listening.errors = application_errors(self.error_counts().await?, &errors_at_recovery);
+        self.record_listening(listening).await
     }
 
-    /// Ready when the last of these deadlines has passed.
-    fn pending<'l>(
+    /// Keeps a wait pending until the last of the deadlines, which count from `began_ms`.
+    fn awaiting_last_listener<'l>(
         &self,
-        what: &str,
-        began: u64,
+        goal: &str,
+        began_ms: u64,
         deadlines: impl Iterator<Item = (u64, &'l Listener)>,
     ) -> Poll<()> {
-        match deadlines
-            .max_by_key(|(ms, _)| *ms)
-            .filter(|(ms, _)| self.deployment.now_ms() < began + ms)
-        {
-            Some((ms, listener)) => {
-                self.awaiting(format!("{} {what}", listener.key().name), began + ms)
-            }
-            None => Poll::Ready(()),
+        let Some((deadline_ms, listener)) = deadlines.max_by_key(|(ms, _)| *ms) else {
+            return Poll::Ready(());
+        };
+
+        let until_ms = began_ms + deadline_ms;
+        if self.deployment.now_ms() >= until_ms {
+            return Poll::Ready(());
         }
+        self.awaiting(format!("{} {goal}", listener.key().name), until_ms)
     }
 
-    /// Adds one sample to a series of each workload. Returns an address that listens and is neither
-    /// theirs nor that of a server.
-    async fn sample(
+    /// Adds one sample to each listener. Returns an address that listens and belongs neither to a
+    /// listener nor to a Sentinel, if there is one.
+    async fn sample_listeners(
         &self,
-        all: &mut [Listener],
-        began: u64,
-        phase: Phase,
+        listeners: &mut [Listener],
+        began_ms: u64,
+        phase: SamplingPhase,
     ) -> Result<Option<String>> {
-        let list = match self.ask_all(&["CLIENT", "LIST"]).await? {
-            Ok(list) => list,
-            Err(NoAnswer::Silent) => return self.poll().await.map(|_| None),
-            Err(NoAnswer::Refused(why)) => {
-                all.iter_mut().for_each(|one| {
-                    one.obstacle =
-                        one.obstacle.take().or(Some(format!("Redis refuses CLIENT LIST: {why}")));
-                });
+        let client_list = match self.ask_all(&["CLIENT", "LIST"]).await? {
+            Ok(client_list) => client_list,
+            Err(NoAnswer::Silent) => {
+                self.poll().await?;
+                return Ok(None);
+            }
+            Err(NoAnswer::Refused(reply)) => {
+                let obstacle = format!("Redis refuses CLIENT LIST: {reply}");
+                for listener in listeners {
+                    listener.obstacle.get_or_insert_with(|| obstacle.clone());
+                }
                 return Ok(None);
             }
         };
-        let (at_ms, mut connections) = (
-            self.deployment.now_ms() - began,
-            Vec::from_iter(list.lines().filter_map(Connection::parse)),
-        );
+        let at_ms = self.deployment.now_ms() - began_ms;
+
+        // Each listener takes its own pods and connections out of these lists.
+        let mut connections: Vec<_> = client_list.lines().filter_map(Connection::parse).collect();
         let mut pods = self.target().list("Pod", None).await?;
-        for listener in all {
+        for listener in listeners {
             let key = listener.key();
-            let own: Vec<Value> = pods.extract_if(.., |pod| is_of(pod, &key)).collect();
-            if listener.series(phase).is_some() {
-                let sample = listener.sample(phase, at_ms, &own, &connections);
-                listener.series(phase).into_iter().for_each(|series| series.push(sample));
+            let own_pods: Vec<Value> = pods.extract_if(.., |pod| is_of(pod, &key)).collect();
+            if listener.unfinished_samples(phase).is_some() {
+                let sample = listener.take_sample(phase, at_ms, &own_pods, &connections);
+                // Taking the sample may have decided the result, so ask again.
+                if let Some(samples) = listener.unfinished_samples(phase) {
+                    samples.push(sample);
+                }
             }
-            connections.retain(|connection| !own.iter().any(|pod| has_ip(pod, connection.ip)));
+            connections.retain(|connection| !is_from(connection, &own_pods));
         }
+
         let view = self.view();
-        connections.retain(|connection| {
-            connection.level.listens()
-                && view.sentinels().all(|(member, _)| member.ip != connection.ip)
-        });
-        Ok(connections.first().map(|connection| connection.ip.to_owned()))
+        let is_sentinel = |ip: &str| view.sentinels().any(|(member, _)| member.ip == ip);
+        let unknown = connections
+            .iter()
+            .find(|connection| connection.level.listens() && !is_sentinel(connection.ip));
+        Ok(unknown.map(|connection| connection.ip.to_owned()))
     }
 
-    /// The replies of every Redis that no fault holds, one after the other.
+    /// Sends the command to every Redis that no lasting fault affects, and concatenates the
+    /// replies. The inner error says why a Redis did not answer.
     pub(super) async fn ask_all(
         &self,
         command: &[&str],
     ) -> Result<std::result::Result<String, NoAnswer>> {
-        let (view, mut text) = (self.view(), String::new());
+        let view = self.view();
+        let mut text = String::new();
+
         for (member, _) in view.redis().filter(|(member, _)| !self.is_held(member)) {
             let endpoint = self.deployment.endpoint(member)?;
-            let reply = wait::watched(
-                drop,
-                self.deployment.client.command_within(&endpoint, command, LIMITS),
-            )
-            .await?;
+            let request = self.deployment.client.command_within(&endpoint, command, LIMITS);
+            let reply = wait::watched(drop, request).await?;
             match (reply.text(), reply.answer) {
                 (Some(lines), _) => text.push_str(&lines),
-                (_, Answer::Refused(why))
-                    if why.starts_with("NOPERM") || why.starts_with("ERR unknown") =>
+                (_, Answer::Refused(error))
+                    if error.starts_with("NOPERM") || error.starts_with("ERR unknown") =>
                 {
-                    return Ok(Err(NoAnswer::Refused(why)));
+                    return Ok(Err(NoAnswer::Refused(error)));
                 }
                 _ => return Ok(Err(NoAnswer::Silent)),
             }
@@ -329,70 +384,97 @@ impl Run {
         Ok(if text.is_empty() { Err(NoAnswer::Silent) } else { Ok(text) })
     }
 
-    /// Empty before Redis 6.2, and where `INFO` is denied.
+    /// Returns how often Redis has replied with each error code. Empty before Redis 6.2, and where
+    /// `INFO` is denied.
     async fn error_counts(&self) -> Result<BTreeMap<String, u64>> {
-        let (info, mut counts) =
-            (self.ask_all(&["INFO", "errorstats"]).await?.unwrap_or_default(), BTreeMap::new());
-        for (code, count) in
-            info.lines().filter_map(|line| line.strip_prefix("errorstat_")?.split_once(":count="))
-        {
+        let info = self.ask_all(&["INFO", "errorstats"]).await?.unwrap_or_default();
+        let entries =
+            info.lines().filter_map(|line| line.strip_prefix("errorstat_")?.split_once(":count="));
+
+        let mut counts = BTreeMap::<String, u64>::new();
+        for (code, count) in entries {
             *counts.entry(code.to_owned()).or_default() += count.parse::<u64>().unwrap_or(0);
         }
         Ok(counts)
     }
 
-    /// Adds the logs, and makes it a part of the observation.
-    async fn keep_listening(&self, mut listening: Listening) -> Result {
+    /// Adds the end of each workload's log, and stores the result in the observation.
+    async fn record_listening(&self, mut listening: Listening) -> Result {
         let pods = self.target().list("Pod", None).await?;
         for listener in &mut listening.workloads {
-            if let Some(pod) = pods
-                .iter()
-                .filter(|pod| is_of(pod, &listener.key()))
-                .min_by_key(|pod| trouble(pod).is_none())
-            {
-                listener.log = self.last_lines(pod).await;
+            let key = listener.key();
+            let own_pods = pods.iter().filter(|pod| is_of(pod, &key));
+            // `false` sorts first, so a pod that does not run is preferred.
+            if let Some(pod) = own_pods.min_by_key(|pod| why_not_running(pod).is_none()) {
+                listener.log = self.redacted_log_tail(pod).await;
             }
         }
+
         self.observation.borrow_mut().listening = Some(listening);
         Ok(())
     }
 
-    /// The end of the log of the container that is not ready, or else of the main one. It includes
-    /// the run before a restart.
-    async fn last_lines(&self, pod: &Value) -> Vec<String> {
-        let main = || ContainerStatus::of(pod, json::text(pod, "/spec/containers/0/name"));
-        let (status, key) = (
-            ContainerStatus::all(pod).find(|status| !status.ready).unwrap_or_else(main),
-            crate::survival::fault::key_of(pod),
-        );
+    /// Returns the end of the log of the container that is not ready, or else of the first one. It
+    /// includes the run before a restart.
+    async fn redacted_log_tail(&self, pod: &Value) -> Vec<String> {
+        let first_name = json::text(pod, "/spec/containers/0/name");
+        let status = ContainerStatus::all(pod)
+            .find(|status| !status.ready)
+            .unwrap_or_else(|| ContainerStatus::of(pod, first_name));
+        let key = key_of(pod);
         let container = ContainerRef {
             namespace: key.namespace,
             pod: key.name,
             container: status.name.to_owned(),
         };
+
         let mut lines = Vec::new();
-        for previous in
-            [true, false].into_iter().filter(|previous| !previous || status.restarts > 0)
-        {
-            lines.extend(logs::read(self.target(), &container, previous).await.lines);
+        if status.restarts > 0 {
+            lines.extend(logs::read(self.target(), &container, true).await.lines);
         }
-        // An image may have passwords that no manifest has. The whole log goes to the evidence.
-        let settings = lines
+        lines.extend(logs::read(self.target(), &container, false).await.lines);
+
+        // An image may have passwords that no manifest has. The whole log goes to the evidence, so
+        // the redactor must learn them from all its lines.
+        let settings: Vec<&str> = lines
             .iter()
             .flat_map(|line| line.split(' '))
-            .filter(|word| word.contains('=') || word.contains("://"));
-        self.plan.redactor.object(&Value::from(Vec::from_iter(settings).join("\n")));
-        let mut seen = BTreeSet::new();
-        let last = Vec::from_iter(
-            lines
-                .iter()
-                .rev()
-                .filter(|line| !line.is_empty() && seen.insert(*line))
-                .take(LOG_LINES),
-        );
-        last.iter()
-            .rev()
-            .map(|line| self.plan.redactor.source(line).chars().take(200).collect())
+            .filter(|word| word.contains('=') || word.contains("://"))
+            .collect();
+        self.plan.redactor.object(&Value::from(settings.join("\n")));
+
+        last_distinct_lines(&lines)
+            .into_iter()
+            .map(|line| self.plan.redactor.source(line).chars().take(LOG_LINE_CHARS).collect())
             .collect()
     }
+}
+
+/// Returns the error counts without harmless errors and without those of the run's own clients.
+fn application_errors(
+    mut counts: BTreeMap<String, u64>,
+    at_recovery: &BTreeMap<String, u64>,
+) -> BTreeMap<String, u64> {
+    for (code, count) in &mut counts {
+        // Until the recovery, the run's own clients got errors too, but never `NOGROUP`.
+        if code != "NOGROUP" {
+            *count = count.saturating_sub(at_recovery.get(code).copied().unwrap_or(0));
+        }
+    }
+
+    counts.retain(|code, count| *count > 0 && !HARMLESS_ERRORS.contains(&code.as_str()));
+    counts
+}
+
+/// Returns the last [`LOG_LINES`] distinct lines that are not empty, oldest first.
+fn last_distinct_lines(lines: &[String]) -> Vec<&String> {
+    let mut seen = BTreeSet::new();
+    let mut tail: Vec<&String> = lines
+        .iter()
+        .rev()
+        .filter(|line| !line.is_empty() && seen.insert(*line))
+        .take(LOG_LINES)
+        .collect();
+    tail.reverse();
+    tail
 }

@@ -1,5 +1,5 @@
-//! Collects container logs and Kubernetes warnings. Logs are followed, because a deleted pod takes
-//! its log with it.
+//! Collects container logs and Kubernetes warnings. Logs are streamed during the run, because the
+//! log of a pod disappears when the pod is deleted.
 
 use super::Run;
 use crate::{
@@ -7,7 +7,7 @@ use crate::{
         Result,
         deployment::Deployment,
         observation::{Log, Warning},
-        view::View,
+        view::{Member, View},
     },
     targets::{
         ContainerRef, Target,
@@ -23,13 +23,13 @@ use tokio::{
     task::JoinSet,
 };
 
-/// Lines kept from the start of a log, where Redis loads its data.
-const HEAD: usize = 40;
-/// Lines kept in all.
-const LINES: usize = 160;
+/// The lines that are always kept from the start of a log, where Redis loads its data.
+const HEAD_LINES: usize = 40;
+/// The most lines that are kept of a log, including its head.
+const MAX_LINES: usize = 160;
 
 impl Log {
-    fn of(container: &ContainerRef) -> Self {
+    fn empty_for(container: &ContainerRef) -> Self {
         Self {
             pod: container.pod.clone(),
             container: container.container.clone(),
@@ -37,135 +37,174 @@ impl Log {
         }
     }
 
+    /// Appends a line. A full log drops its oldest line after the head.
     fn push(&mut self, line: &[u8]) {
-        if self.lines.len() == LINES {
-            self.lines.remove(HEAD);
+        if self.lines.len() == MAX_LINES {
+            self.lines.remove(HEAD_LINES);
         }
         self.lines.push(String::from_utf8_lossy(line).trim_end().to_owned());
     }
 }
 
-/// The log of the current or the previous run of a container; empty if there is no such run.
+/// Returns the log of the current or the previous run of a container; empty if there is no such
+/// run.
 pub(super) async fn read(target: &dyn Target, container: &ContainerRef, previous: bool) -> Log {
-    let mut log = Log::of(container);
+    let mut log = Log::empty_for(container);
     match target.logs(container, previous).await {
-        Ok(bytes) => bytes.split_inclusive(|byte| *byte == b'\n').for_each(|line| log.push(line)),
+        Ok(bytes) => {
+            for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+                log.push(line);
+            }
+        }
         Err(error) => tracing::debug!(%error, %container, previous, "no log"),
     }
     log
 }
 
-/// Pod UID, container and restarts: one run of a container.
-type Instance = (String, String, u64);
+/// Identifies one run of a container, from a start until the next restart.
+#[derive(PartialEq)]
+struct ContainerRunId {
+    pod_uid: String,
+    container: String,
+    restarts: u64,
+}
 
+/// The logs that background tasks are streaming.
 #[derive(Default)]
 pub(super) struct Logs {
-    followed: RefCell<Vec<(Instance, watch::Receiver<Log>)>>,
-    /// Dropping it ends the readers.
+    followed: RefCell<Vec<(ContainerRunId, watch::Receiver<Log>)>>,
+    /// The tasks that read the streams. They end when this set is dropped.
     readers: RefCell<JoinSet<()>>,
 }
 
 impl Logs {
+    /// Moves the logs and their readers into a new value, and leaves this one empty.
     pub(super) fn take(&self) -> Self {
         Self { followed: self.followed.take().into(), readers: self.readers.take().into() }
     }
 
-    /// Starts to follow each running member that is new.
+    /// Starts to follow the log of each member that answers and is not followed yet.
     pub(super) async fn follow(&self, deployment: &Deployment, view: &View, before_event: bool) {
         for member in view.members.iter().filter(|member| member.answers()) {
-            let (instance, container) = (
-                (member.uid.clone(), member.container.clone(), member.restarts),
-                deployment.container(member),
-            );
-            if self.followed.borrow().iter().any(|(known, _)| *known == instance) {
+            let id = ContainerRunId {
+                pod_uid: member.uid.clone(),
+                container: member.container.clone(),
+                restarts: member.restarts,
+            };
+            let container = deployment.container(member);
+            if self.followed.borrow().iter().any(|(followed_id, _)| *followed_id == id) {
                 continue;
             }
-            let (sender, receiver) = watch::channel(Log { before_event, ..Log::of(&container) });
+
+            let log = Log { before_event, ..Log::empty_for(&container) };
+            let (sender, receiver) = watch::channel(log);
             match deployment.target.follow_logs(&container).await {
-                Ok(stream) => drop(self.readers.borrow_mut().spawn(async move {
-                    let mut lines = BufReader::new(stream).split(b'\n');
-                    // The stream breaks when its node stops.
-                    while let Ok(Some(line)) = lines.next_segment().await {
-                        sender.send_modify(|log| log.push(&line));
-                    }
-                })),
+                Ok(stream) => {
+                    self.readers.borrow_mut().spawn(async move {
+                        let mut lines = BufReader::new(stream).split(b'\n');
+                        // The stream breaks when its node stops.
+                        while let Ok(Some(line)) = lines.next_segment().await {
+                            sender.send_modify(|log| log.push(&line));
+                        }
+                    });
+                }
                 Err(error) => tracing::debug!(%error, %container, "the log cannot be followed"),
             }
-            self.followed.borrow_mut().push((instance, receiver));
+            self.followed.borrow_mut().push((id, receiver));
         }
     }
 
-    /// The followed logs, brought up to date, and those of init containers and of servers that
-    /// never answered.
+    /// Returns the followed logs, brought up to date, and the logs of init containers and of
+    /// servers that never answered.
     pub(super) async fn collect(&self, deployment: &Deployment, view: &View) -> Vec<Log> {
         let mut logs: Vec<Log> =
             self.followed.borrow().iter().map(|(_, log)| log.borrow().clone()).collect();
         let before_event = logs.is_empty();
+
+        let target = deployment.target.as_ref();
         for member in view.members.iter().filter(|member| !member.node.is_empty()) {
-            for previous in
-                [true, false].into_iter().filter(|previous| !previous || member.restarts > 0)
-            {
-                let log =
-                    read(deployment.target.as_ref(), &deployment.container(member), previous).await;
-                // A start script may print the same first lines each time; Redis' own lines have
-                // time stamps.
-                let is_same = |known: &&mut Log| {
-                    (&known.pod, &known.container) == (&log.pod, &log.container)
-                        && !known.lines.is_empty()
-                        && log.lines.starts_with(&known.lines[..known.lines.len().min(HEAD)])
-                };
-                match logs.iter_mut().find(is_same) {
-                    Some(known) => known.lines = log.lines,
-                    None => logs.push(Log { before_event, ..log }),
-                }
+            let container = deployment.container(member);
+            if member.restarts > 0 {
+                let previous = read(target, &container, true).await;
+                update_or_add(&mut logs, Log { before_event, ..previous });
             }
+            let current = read(target, &container, false).await;
+            update_or_add(&mut logs, Log { before_event, ..current });
         }
-        for member in view
-            .members
-            .iter()
-            .map(|member| (&member.uid, member))
-            .collect::<BTreeMap<_, _>>()
-            .into_values()
-        {
-            let pod = deployment.pod(member);
-            let is_server = |name: &str| {
-                view.members.iter().any(|other| other.uid == member.uid && other.container == name)
-            };
-            for init in ContainerStatus::all(&pod.json)
-                .filter(|status| status.kind != ContainerKind::Main && !is_server(status.name))
-            {
-                let container = ContainerRef {
-                    container: init.name.to_owned(),
-                    ..deployment.container(member)
-                };
-                logs.push(read(deployment.target.as_ref(), &container, false).await);
-            }
+
+        let member_by_pod: BTreeMap<&String, &Member> =
+            view.members.iter().map(|member| (&member.uid, member)).collect();
+        for member in member_by_pod.into_values() {
+            logs.extend(read_init_logs(deployment, view, member).await);
         }
+
         logs.retain(|log| !log.lines.is_empty());
         logs
     }
 }
 
+/// Replaces the lines of the log that is from the same run of the container, or else adds the log.
+fn update_or_add(logs: &mut Vec<Log>, log: Log) {
+    match logs.iter().position(|known| is_same_run(known, &log)) {
+        Some(index) => logs[index].lines = log.lines,
+        None => logs.push(log),
+    }
+}
+
+/// Whether `newer` is from the same container as `known` and begins with the same lines.
+fn is_same_run(known: &Log, newer: &Log) -> bool {
+    let is_same_container = known.pod == newer.pod && known.container == newer.container;
+    // A start script may print the same first lines each time; Redis' own lines have time stamps.
+    let head = &known.lines[..known.lines.len().min(HEAD_LINES)];
+    is_same_container && !head.is_empty() && newer.lines.starts_with(head)
+}
+
+/// Returns the logs of the init containers in the member's pod, apart from Redis and Sentinel.
+async fn read_init_logs(deployment: &Deployment, view: &View, member: &Member) -> Vec<Log> {
+    let pod = deployment.pod(member);
+    let is_server = |name: &str| {
+        view.members.iter().any(|other| other.uid == member.uid && other.container == name)
+    };
+
+    let mut logs = Vec::new();
+    for status in ContainerStatus::all(&pod.json) {
+        if status.kind == ContainerKind::Main || is_server(status.name) {
+            continue;
+        }
+        let container =
+            ContainerRef { container: status.name.to_owned(), ..deployment.container(member) };
+        logs.push(read(deployment.target.as_ref(), &container, false).await);
+    }
+    logs
+}
+
 impl Run {
+    /// Returns the Kubernetes events in the namespace of Redis that have the type `Warning` or the
+    /// reason `Killing`.
     pub(in crate::survival) async fn warnings(&self) -> Result<Vec<Warning>> {
+        let namespace = &self.plan.redis.server.id.workload.namespace;
+        let events = self.deployment.target.list("Event", Some(namespace)).await?;
+
         let mut warnings = Vec::new();
-        for event in self
-            .deployment
-            .target
-            .list("Event", Some(&self.plan.redis.server.id.workload.namespace))
-            .await?
-        {
-            let Event { type_, reason, message, involved_object, .. } = Event::deserialize(event)?;
-            let [object, reason, message] =
-                [involved_object.name, reason, message].map(Option::unwrap_or_default);
-            if type_.as_deref() == Some("Warning") || reason == "Killing" {
-                // `spec.containers{redis}`.
-                let container = involved_object
-                    .field_path
-                    .and_then(|path| Some(path.split_once('{')?.1.strip_suffix('}')?.to_owned()));
-                warnings.push(Warning { object, container, reason, message });
+        for event in events {
+            let event = Event::deserialize(event)?;
+            let reason = event.reason.unwrap_or_default();
+            if event.type_.as_deref() == Some("Warning") || reason == "Killing" {
+                let involved = event.involved_object;
+                warnings.push(Warning {
+                    object: involved.name.unwrap_or_default(),
+                    container: involved.field_path.as_deref().and_then(container_in_field_path),
+                    reason,
+                    message: event.message.unwrap_or_default(),
+                });
             }
         }
         Ok(warnings)
     }
+}
+
+/// Returns `redis` for the field path `spec.containers{redis}`.
+fn container_in_field_path(path: &str) -> Option<String> {
+    let (_, rest) = path.split_once('{')?;
+    rest.strip_suffix('}').map(str::to_owned)
 }

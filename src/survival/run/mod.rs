@@ -1,5 +1,8 @@
 //! Runs one event against a deployment and records an observation: start, write, inject, recover,
 //! read back.
+//!
+//! This file defines [`Run`], its stages, and the polling loop that every wait is built on. The
+//! child modules add the methods for each kind of fault and measurement.
 
 mod apply;
 mod budget;
@@ -50,7 +53,7 @@ use super::{
 use crate::{
     base::{redact::Redactor, wait, wait::Poll},
     config_file::Config,
-    manifest::{ManifestSet, Object, Roles, applications::Usage, roles},
+    manifest::{ManifestSet, Object, ObjectKey, Roles, applications::Usage, roles},
     survival::{
         traffic,
         traffic::{Client, Comparison, Observing},
@@ -75,14 +78,21 @@ use std::{
 /// With a disk this slow, `appendfsync everysec` loses more than it should.
 const SLOW_SYNC_MS: u64 = 900;
 
-/// Injects faults into a run.
+/// How many polls must show a problem after its deadline. One slow answer proves nothing.
+const POLLS_PAST_DEADLINE: u32 = 3;
+/// Each pod of the deployment adds this much to the shortest interval between two polls.
+const POLL_MS_PER_POD: u64 = 20;
+/// Added to the failure timeout, so that a member has time to notice a missing peer.
+const DETECTION_MARGIN_MS: u64 = 1000;
+
+/// A function that injects the faults of one event.
 pub(crate) type Inject = for<'r> fn(&'r Run) -> LocalBoxFuture<'r, Result>;
 
-/// Applied manifests, and the Redis of them that is tested.
+/// The input of a run: the applied manifests, and the Redis in them that is tested.
 #[derive(Clone)]
 pub(crate) struct Plan {
     pub(crate) set: Arc<ManifestSet>,
-    /// What is sent to the API server.
+    /// The objects that are sent to the API server.
     pub(crate) objects: Vec<Object>,
     pub(crate) roles: Arc<Roles>,
     pub(crate) redis: roles::Redis,
@@ -94,17 +104,17 @@ pub(crate) struct Plan {
     pub(crate) start_timeout: Duration,
     /// The path that is tested.
     pub(crate) path: PathBuf,
-    /// It is one chart or kustomization, so its owner chooses no order.
+    /// The manifests are one chart or kustomization, so users cannot choose an order to apply them.
     pub(crate) is_applied_at_once: bool,
-    /// The other Redis of its set for which the result stands.
+    /// The other Redis containers in the manifests that share the result of this run.
     pub(crate) represented: Vec<roles::ContainerId>,
     pub(crate) interventions: SharedInterventions,
 }
 
-/// What runs have done to start a deployment, in the place of its owner.
+/// The manual steps that runs took to start a deployment, as its administrator would have.
 #[derive(Default)]
 pub(crate) struct Interventions {
-    /// The replicas and Sentinels that were started again.
+    /// The replicas and Sentinels that were restarted.
     restarted: Vec<EarlyStart>,
     /// How each cluster was formed, by the lowest run id of its nodes.
     clusters: BTreeMap<String, cluster::Forming>,
@@ -120,7 +130,7 @@ pub(crate) struct Run {
     pub(crate) observation: RefCell<Observation>,
     /// The manifests that `upgrade` applies; afterwards those that it rolls back to.
     pub(crate) next: RefCell<Option<Plan>>,
-    /// The run that goes on after an upgrade.
+    /// The run that continues after an upgrade.
     pub(crate) successor: RefCell<Option<Box<Self>>>,
     pub(super) timeouts: Timeouts,
     /// The time that `Deployment::now_ms` counts from.
@@ -128,19 +138,21 @@ pub(crate) struct Run {
     expected: Expected,
     shards: RefCell<Vec<LiveShard>>,
     route: RefCell<Option<Route>>,
-    /// What the clients write, if a scenario has started them. Otherwise an event starts its own.
+    /// The data that clients write, if a scenario has started them. If `None`, an event starts its
+    /// own clients.
     chosen: Cell<Option<Data>>,
     /// The faults that are not healed, each with its victims.
     lasting: RefCell<Vec<(Vec<Member>, Lasting)>>,
     pub(crate) tracker: RefCell<tracker::Tracker>,
     observing: RefCell<Option<Observing>>,
     observed: RefCell<Option<traffic::Observation>>,
+    /// The result of the last poll.
     latest: RefCell<View>,
     /// Numbers the writers, so that each has keys of its own.
     writers: Cell<usize>,
     /// The batches of keys that filling has left in the first shard.
     batches: Cell<u64>,
-    /// Its share of the data budget.
+    /// This run's share of the data budget.
     share: RefCell<Option<tokio::sync::SemaphorePermit<'static>>>,
     logs: Logs,
     sightings: RefCell<grace::Sightings>,
@@ -180,8 +192,8 @@ impl Run {
         }
     }
 
-    /// Waits until the deployment is healthy or cannot become so, and finds its topology. `limit`
-    /// is for its pods.
+    /// Waits until the deployment is healthy or cannot become so, and finds its topology. If there
+    /// is a `limit`, the pods must be ready within it.
     pub(crate) async fn start(
         plan: Plan,
         target: Arc<dyn Target>,
@@ -192,21 +204,23 @@ impl Run {
         let mut run = Self::new(plan, deployment);
         let mut progress = Progress::at_start(&run.timeouts).within(limit);
         run.expect_pods().await?;
+
         if progress.limit_ms.is_some() {
-            let ready = run
+            let readiness = run
                 .settle(&mut progress, 0, |problem| run.counts_for(Goal::Ready, problem))
                 .await?;
             // Some probes pass only on the master, or only once the cluster is formed.
-            if !ready.problems.is_empty()
-                && !ready.view.has_only_master_ready()
-                && ready.view.topology() != Topology::Cluster
-            {
-                let observation = run.observation.get_mut();
-                (observation.topology, observation.before) = (ready.view.topology(), ready);
+            let missed_limit = !readiness.problems.is_empty()
+                && !readiness.view.has_only_master_ready()
+                && readiness.view.topology() != Topology::Cluster;
+            if missed_limit {
+                run.record_initial_state(readiness);
                 return Ok(run);
             }
             progress.limit_ms = None;
         }
+
+        // Once the pods are up, the servers show which of them belong together.
         let pods = run.settle(&mut progress, 0, |problem| problem.kind.is_of_a_pod()).await?;
         if run.plan.resource().is_none() && Box::pin(run.form_cluster(&pods)).await? {
             progress.advanced_ms = run.deployment.now_ms();
@@ -216,23 +230,29 @@ impl Run {
         run.prefer_master();
         run.expect_pods().await?;
         run.expected.unready_replicas = run.view().has_only_master_ready();
+
         if run.view().topology() == Topology::Sentinel {
-            run.settle(&mut progress, 0, |problem| {
-                problem.kind != ProblemKind::SentinelWithoutPeers
-            })
-            .await?;
+            let is_not_about_discovery =
+                |problem: &Problem| problem.kind != ProblemKind::SentinelWithoutPeers;
+            run.settle(&mut progress, 0, is_not_about_discovery).await?;
             run.hasten_discovery().await?;
         }
+
         let before = run.settle(&mut progress, 0, |_| true).await?;
         run.expected.masters = Some(before.view.masters().count());
         run.find_shards(&before.view).await?;
+
         run.observation.get_mut().open_logins =
             Box::pin(open_logins::find(&run, &before.view)).await?;
-        let left_out = run.left_out();
-        let observation = run.observation.get_mut();
-        observation.left_out = left_out;
-        (observation.topology, observation.before) = (before.view.topology(), before);
+        run.observation.get_mut().left_out = run.left_out();
+        run.record_initial_state(before);
         Ok(run)
+    }
+
+    fn record_initial_state(&mut self, before: Settling) {
+        let observation = self.observation.get_mut();
+        observation.topology = before.view.topology();
+        observation.before = before;
     }
 
     /// Whether a master accepts writes. Without one, only [`Self::finish`] is left to do.
@@ -245,45 +265,52 @@ impl Run {
     /// `is_alone` says that no other step of the scenario injects or measures anything.
     pub(crate) async fn inject(&self, event: Event, faults: Inject, is_alone: bool) -> Result {
         self.observation.borrow_mut().set_event(event);
-        if let Some(reason) = self.obstacle_to(event) {
+        if let Some(reason) = self.reason_to_skip(event) {
             self.skip(reason);
             return Ok(());
         }
+
         self.start_clients().await?;
-        // The connections are those of the new manifests.
+        // The applications' connections come from the new manifests, which are not applied yet.
         if is_alone && !event.changes_manifests() {
             Box::pin(self.try_connections()).await?;
         }
         if is_alone {
             self.target().skip_waits(self.skip_after(event));
         }
+
         faults(self).await
     }
 
-    fn obstacle_to(&self, event: Event) -> Option<String> {
-        let Observation { topology, before, workload, .. } = &*self.observation.borrow();
-        let pod = before.view.members.first().map(|member| &member.uid);
-        match (event.spec().needs, before.problems.first()) {
-            (Needs::Any | Needs::OldManifests | Needs::Request | Needs::Restore, _) => None,
-            _ if peers(&self.plan.roles, &self.plan.redis).iter().any(
-                |(server, is_sentinel)| {
-                    *is_sentinel && self.plan.missing_image(&server.id).is_some()
-                },
-            ) =>
-            {
-                Some("the Sentinels' image is not available".into())
-            }
-            (_, Some(_)) => Some("the deployment is not healthy to begin with".into()),
-            _ if *topology != Topology::Sentinel
-                && before.view.members.iter().all(|member| Some(&member.uid) == pod) =>
-            {
-                Some(format!("{workload} is a single Redis"))
-            }
-            (Needs::Replicas, _) if *topology == Topology::Independent => {
-                Some(format!("the pods of {workload} do not replicate"))
-            }
-            _ => None,
+    /// Returns why the event cannot happen to this deployment, or `None` if it can.
+    fn reason_to_skip(&self, event: Event) -> Option<String> {
+        let needs = event.spec().needs;
+        if matches!(needs, Needs::Any | Needs::OldManifests | Needs::Request | Needs::Restore) {
+            return None;
         }
+
+        let lacks_sentinel_image =
+            peers(&self.plan.roles, &self.plan.redis).iter().any(|(server, is_sentinel)| {
+                *is_sentinel && self.plan.missing_image(&server.id).is_some()
+            });
+        if lacks_sentinel_image {
+            return Some("the Sentinels' image is not available".into());
+        }
+
+        let Observation { topology, before, workload, .. } = &*self.observation.borrow();
+        if !before.problems.is_empty() {
+            return Some("the deployment is not healthy to begin with".into());
+        }
+
+        let members = &before.view.members;
+        let is_one_pod = members.iter().all(|member| member.uid == members[0].uid);
+        if *topology != Topology::Sentinel && is_one_pod {
+            return Some(format!("{workload} is a single Redis"));
+        }
+        if needs == Needs::Replicas && *topology == Topology::Independent {
+            return Some(format!("the pods of {workload} do not replicate"));
+        }
+        None
     }
 
     /// Records that the event cannot happen to this deployment.
@@ -295,21 +322,26 @@ impl Run {
         !self.observation.borrow().faults.is_empty()
     }
 
-    /// Waits for recovery, reads back and completes the observation. Returns what was lost.
+    /// Waits for recovery, reads the data back and completes the observation. Returns the lost
+    /// writes.
     pub(crate) async fn finish(&self) -> Result<Comparison> {
-        let mut lost = Comparison::default();
-        if self.has_faults() && self.observation.borrow().skipped.is_none() {
-            if self.observation.borrow().old_pods_serve {
-                self.observation.borrow_mut().after =
-                    Some(Settling { view: self.view(), problems: Vec::new(), waited_ms: 0 });
-            } else {
-                self.await_recovery().await?;
-            }
-            self.observation.borrow_mut().skipped_until_ms = self.skipped_until_ms();
-            let earlier;
-            (earlier, lost) = self.read_back().await?;
-            lost.add(&earlier);
+        let was_injected = self.has_faults() && self.observation.borrow().skipped.is_none();
+        if !was_injected {
+            self.collect_evidence().await?;
+            return Ok(Comparison::default());
         }
+
+        if self.observation.borrow().old_pods_serve {
+            let unchanged = Settling { view: self.view(), problems: Vec::new(), waited_ms: 0 };
+            self.observation.borrow_mut().after = Some(unchanged);
+        } else {
+            self.await_recovery().await?;
+        }
+        self.observation.borrow_mut().skipped_until_ms = self.skipped_until_ms();
+
+        let (lost_earlier, mut lost) = self.read_back().await?;
+        lost.add(&lost_earlier);
+
         self.collect_evidence().await?;
         Ok(lost)
     }
@@ -323,11 +355,12 @@ impl Run {
     /// is at fault.
     pub(crate) async fn collect_evidence(&self) -> Result {
         let view = self.view();
-        let (logs, warnings) =
-            (self.logs.collect(&self.deployment, &view).await, self.warnings().await?);
+        let logs = self.logs.collect(&self.deployment, &view).await;
+        let warnings = self.warnings().await?;
+
         let unscheduled = view.members.iter().find(|member| member.state == State::Unscheduled);
         if let Some(member) = unscheduled
-            .filter(|_| !warnings.iter().any(|warning| warning.reason.contains("Provision")))
+            && !warnings.iter().any(|warning| warning.reason.contains("Provision"))
         {
             let remedy = "check its scheduler and its volume provisioner";
             return Err(Error::Undecided(format!(
@@ -335,74 +368,63 @@ impl Run {
                 member.pod
             )));
         }
-        let is_locked_out = |why: &String| {
-            ["WRONGPASS", "NOAUTH", "certificate"].iter().any(|word| why.contains(word))
-        };
-        if let Some(member) = view
-            .members
-            .iter()
-            .find(|member| matches!(&member.state, State::Silent(why) if is_locked_out(why)))
-        {
+        if let Some(member) = view.members.iter().find(|member| refuses_our_login(member)) {
             return Err(Error::Untested(format!(
                 "the login of one pod does not work for all: {member}"
             )));
         }
+
         let stall = self.stall();
         let mut observation = self.observation.borrow_mut();
-        (observation.logs, observation.warnings, observation.stall) = (logs, warnings, stall);
+        observation.logs = logs;
+        observation.warnings = warnings;
+        observation.stall = stall;
         Ok(())
     }
 
-    /// Waits for recovery between two steps of a scenario. Returns what did not recover or fail
-    /// over.
+    /// Waits for recovery between two steps of a scenario. Returns the first error that says the
+    /// deployment did not recover or did not fail over.
     pub(crate) async fn recovery_error(&self) -> Result<Option<Symptom>> {
         self.recover(self.timeouts.detection).await?;
-        let mut errors = check(&self.observation.borrow())
-            .symptoms
-            .into_iter()
-            .filter(|symptom| symptom.severity == Severity::Error);
+
+        let symptoms = check(&self.observation.borrow()).symptoms;
+        let mut errors = symptoms.into_iter().filter(|symptom| symptom.severity == Severity::Error);
         Ok(errors.find(|symptom| {
             matches!(symptom.kind, SymptomKind::NotRecovered(_) | SymptomKind::NotPromoted { .. })
         }))
     }
 
+    /// Returns evidence that this machine stalled during the run, or `None` if there is none.
     pub(crate) fn stall(&self) -> Option<String> {
-        let (observation, latest) = (self.observation.borrow(), self.view());
-        let tilt = observation
-            .views
-            .iter()
-            .chain([&latest])
-            .flat_map(View::sentinels)
-            .find(|(_, sentinel)| sentinel.tilt);
-        let slow_sync = observation
-            .capacity
-            .as_ref()
-            .and_then(|capacity| capacity.slowest_sync_ms)
-            .filter(|ms| *ms >= SLOW_SYNC_MS);
-        self.heartbeat.stall().or(slow_sync.map(|ms| format!("a sync took {ms} ms"))).or_else(
-            || tilt.map(|(member, _)| format!("the Sentinel of {} was in TILT mode", member.pod)),
-        )
+        if let Some(stall) = self.heartbeat.stall() {
+            return Some(stall);
+        }
+
+        let observation = self.observation.borrow();
+        if let Some(capacity) = &observation.capacity
+            && let Some(ms) = capacity.slowest_sync_ms
+            && ms >= SLOW_SYNC_MS
+        {
+            return Some(format!("a sync took {ms} ms"));
+        }
+
+        let latest = self.view();
+        let views = observation.views.iter().chain([&latest]);
+        let (member, _) = views.flat_map(View::sentinels).find(|(_, sentinel)| sentinel.tilt)?;
+        Some(format!("the Sentinel of {} was in TILT mode", member.pod))
     }
 
     /// Waits until the deployment is as healthy as before the event and its roles have not changed
     /// for `steady_ms`. Returns whether it is.
     pub(super) async fn recover(&self, steady_ms: u64) -> Result<bool> {
-        let (settled, is_upgraded) = {
-            let observation = self.observation.borrow();
-            (
-                observation.after.as_ref().map(|after| after.problems.is_empty()),
-                observation.is_upgrade(),
-            )
-        };
-        // An upgrade has waited for its own recovery.
-        if let Some(recovered) = settled.filter(|recovered| !recovered || is_upgraded) {
+        if let Some(recovered) = self.known_recovery_result() {
             return Ok(recovered);
         }
-        let after = self
-            .settle(&mut self.progress(), steady_ms.min(self.steady_ms()), |problem| {
-                self.is_new(problem)
-            })
-            .await?;
+
+        let mut progress = self.progress();
+        let steady_ms = steady_ms.min(self.steady_ms());
+        let after = self.settle(&mut progress, steady_ms, |problem| self.is_new(problem)).await?;
+
         let recovered = after.problems.is_empty();
         if recovered {
             self.sample_services(&after.view).await?;
@@ -411,28 +433,38 @@ impl Run {
         Ok(recovered)
     }
 
+    /// Returns the result of an earlier wait for recovery, or `None` if another wait is needed.
+    fn known_recovery_result(&self) -> Option<bool> {
+        let observation = self.observation.borrow();
+        let recovered = observation.after.as_ref()?.problems.is_empty();
+        // An upgrade has waited for its own recovery.
+        let is_final = !recovered || observation.is_upgrade();
+        is_final.then_some(recovered)
+    }
+
     /// How long the roles must stay the same. A member notices a missing peer only after its
     /// timeout.
     fn steady_ms(&self) -> u64 {
-        if self.can_fail_over() { self.timeouts.detection + 1000 } else { 0 }
+        if self.can_fail_over() { self.timeouts.detection + DETECTION_MARGIN_MS } else { 0 }
     }
 
     /// Whether the deployment did not have this problem before the event.
     fn is_new(&self, problem: &Problem) -> bool {
-        let known = &self.observation.borrow().before.problems;
-        let was_up = || {
-            self.shards.borrow().iter().any(|shard| {
-                shard.master.pod == problem.pod && shard.master.container == problem.container
-            }) && known.iter().all(|old| !old.kind.is_of_a_pod() || old.pod != problem.pod)
-        };
-        !known.iter().any(|old| {
-            // Between two crashes a container is merely not ready.
-            let is_alike =
-                old.kind == problem.kind || old.kind.is_of_a_pod() && problem.kind.is_of_a_pod();
-            is_alike
-                && (&old.workload, &old.container) == (&problem.workload, &problem.container)
-                && !(problem.kind.is_of_a_pod() && was_up())
-        })
+        let old_problems = &self.observation.borrow().before.problems;
+        if !old_problems.iter().any(|old| is_same_problem(old, problem)) {
+            return true;
+        }
+        if !problem.kind.is_of_a_pod() {
+            return false;
+        }
+
+        // A master's pod that was up has a new problem, even if another pod had the same before.
+        let is_master = self.shards.borrow().iter().any(|shard| {
+            shard.master.pod == problem.pod && shard.master.container == problem.container
+        });
+        let was_down =
+            old_problems.iter().any(|old| old.kind.is_of_a_pod() && old.pod == problem.pod);
+        is_master && !was_down
     }
 
     /// Starts to track the progress after a fault.
@@ -440,7 +472,8 @@ impl Run {
         Progress::since(&self.latest.borrow(), self.deployment.now_ms())
     }
 
-    /// Polls until no problem that `counts` is left, or until none of them can go away any more.
+    /// Polls until the problems that `counts` selects are gone and the roles have not changed for
+    /// `steady_ms`, or until those problems cannot go away any more.
     async fn settle(
         &self,
         progress: &mut Progress,
@@ -450,72 +483,70 @@ impl Run {
         Box::pin(self.settle_dyn(progress, steady_ms, &counts)).await
     }
 
-    /// Compiled once for all callers.
+    /// The body of [`Self::settle`]. It is not generic, so it is compiled once for all callers.
     async fn settle_dyn(
         &self,
         progress: &mut Progress,
         steady_ms: u64,
         counts: &dyn Fn(&Problem) -> bool,
     ) -> Result<Settling> {
-        let (began, mut polls_past_deadline) = (self.deployment.now_ms(), 0);
+        let began_ms = self.deployment.now_ms();
+        let mut polls_past_deadline = 0;
+
         self.watch(async |view| {
             progress.record(view);
             let mut problems = view.problems(&self.expected);
             problems.retain(counts);
             if problems.is_empty() {
-                problems.extend(
-                    self.selection_problem(view).or_else(|| self.client_problem(view, began)),
-                );
+                let client_problem =
+                    self.selection_problem(view).or_else(|| self.client_problem(view, began_ms));
+                problems.extend(client_problem);
             }
-            let steady_at = progress.changed_ms + self.steady_window(view, steady_ms);
-            if problems.is_empty() && view.at_ms < steady_at {
+
+            let steady_at_ms = progress.changed_ms + self.steady_window(view, steady_ms);
+            if problems.is_empty() && view.at_ms < steady_at_ms {
                 if !progress.is_flapping() {
-                    return Ok(self.awaiting(
-                        "the failure timeout to pass without a change of roles",
-                        steady_at,
-                    ));
+                    let awaited = "the failure timeout to pass without a change of roles";
+                    return Ok(self.awaiting(awaited, steady_at_ms));
                 }
-                problems.push(Problem::of(
-                    ProblemKind::NoMaster,
-                    &Default::default(),
-                    format!("the roles keep changing: {view}"),
-                ));
+                let text = format!("the roles keep changing: {view}");
+                problems.push(Problem::of(ProblemKind::NoMaster, &Member::default(), text));
             }
+
             self.find_refused_logins(progress, view).await;
-            if let Some((what, until)) = progress.awaited(view, &problems, &self.timeouts) {
+            if let Some((awaited, until_ms)) = progress.awaited(view, &problems, &self.timeouts) {
                 polls_past_deadline = 0;
-                return Ok(self.awaiting(what, until));
+                return Ok(self.awaiting(awaited, until_ms));
             }
-            // One slow answer at the deadline is no result.
+
             polls_past_deadline += 1;
-            if !problems.is_empty() && polls_past_deadline < 3 && progress.limit_ms.is_none() {
+            let may_retry =
+                polls_past_deadline < POLLS_PAST_DEADLINE && progress.limit_ms.is_none();
+            if !problems.is_empty() && may_retry {
                 return Ok(self.awaiting("one more poll", view.at_ms));
             }
-            Ok(Poll::Ready(Settling {
-                view: view.clone(),
-                problems,
-                waited_ms: view.at_ms - began,
-            }))
+
+            let waited_ms = view.at_ms - began_ms;
+            Ok(Poll::Ready(Settling { view: view.clone(), problems, waited_ms }))
         })
         .await
     }
 
-    /// Polls until `decide` has a result.
+    /// Polls the deployment until `decide` has a result.
     pub(super) async fn watch<T>(
         &self,
         mut decide: impl AsyncFnMut(&View) -> Result<Poll<T>>,
     ) -> Result<T> {
-        let shortest = Duration::from_millis(
-            20 * self.expected.pods.iter().map(|(_, _, pods)| *pods as u64).sum::<u64>(),
-        );
-        wait::poll(shortest, async || decide(&self.poll().await?).await).await
+        let pod_count: u64 = self.expected.pods.iter().map(|(_, _, pods)| *pods as u64).sum();
+        let shortest_interval = Duration::from_millis(POLL_MS_PER_POD * pod_count);
+        wait::poll(shortest_interval, async || decide(&self.poll().await?).await).await
     }
 
+    /// Returns the answer that makes [`Self::watch`] poll again. It names what is awaited, and
+    /// until when at most.
     pub(super) fn awaiting<T>(&self, what: impl Into<String>, until_ms: u64) -> Poll<T> {
-        Poll::Pending(
-            what.into(),
-            Duration::from_millis(until_ms.saturating_sub(self.deployment.now_ms())),
-        )
+        let remaining_ms = until_ms.saturating_sub(self.deployment.now_ms());
+        Poll::Pending(what.into(), Duration::from_millis(remaining_ms))
     }
 
     /// Keeps polling while `work` runs.
@@ -543,16 +574,14 @@ impl Run {
 
     async fn poll_and_record(&self) -> Result<View> {
         let began = Instant::now();
-        // Progress shows what the polls are for, not each command.
+        // The progress display shows what the polls wait for, not each of their commands.
         let mut view = wait::watched(drop, self.deployment.poll()).await?;
-        let service = if let Some(Route::Service(service)) = &*self.route.borrow() {
-            Some(service.key.clone())
-        } else {
-            None
-        };
-        if let Some(service) = service.filter(|_| self.plan.resource().is_some()) {
+        if let Some(service) = self.routed_service_key()
+            && self.plan.resource().is_some()
+        {
             self.mark_selected(&service, &mut view).await?;
         }
+
         let previous = self.latest.replace(view.clone());
         if self.is_writable() {
             tracker::record_poll(self, &previous, &view, began);
@@ -560,24 +589,70 @@ impl Run {
         self.record_overdue(&view);
         self.hold_exited_containers(&view);
         if self.has_faults() {
-            let roles = |view: &View| -> Vec<_> {
-                let answering = view.members.iter().filter(|member| member.answers());
-                let tilted = view.sentinels().any(|(_, sentinel)| sentinel.tilt);
-                answering
-                    .map(|member| (member.run_id.clone(), member.to_string(), member.ready, tilted))
-                    .collect()
-            };
-            let views = &mut self.observation.borrow_mut().views;
-            if views.last().is_none_or(|last| roles(last) != roles(&view)) {
-                views.push(view.clone());
-            }
+            self.record_view_if_changed(&view);
         }
+
         if self.route.borrow().is_some() || self.has_faults() {
-            self.logs.follow(&self.deployment, &view, !self.has_faults()).await;
+            let before_event = !self.has_faults();
+            self.logs.follow(&self.deployment, &view, before_event).await;
         }
         if self.route.borrow().is_some() {
             self.point_clients(&view).await?;
         }
         Ok(view)
     }
+
+    /// Returns the Service that leads clients straight to Redis, or `None` if they use none.
+    fn routed_service_key(&self) -> Option<ObjectKey> {
+        match &*self.route.borrow() {
+            Some(Route::Service(service)) => Some(service.key.clone()),
+            _ => None,
+        }
+    }
+
+    /// Adds the view to the observation, unless it shows the same roles as the last one there.
+    fn record_view_if_changed(&self, view: &View) {
+        let views = &mut self.observation.borrow_mut().views;
+        if views.last().is_none_or(|last| role_summaries(last) != role_summaries(view)) {
+            views.push(view.clone());
+        }
+    }
+}
+
+/// The facts about a member that make a view worth recording when they change.
+#[derive(PartialEq)]
+struct RoleSummary {
+    run_id: Option<String>,
+    description: String,
+    is_ready: bool,
+    any_sentinel_in_tilt: bool,
+}
+
+/// Returns a summary of each member that answers.
+fn role_summaries(view: &View) -> Vec<RoleSummary> {
+    let any_sentinel_in_tilt = view.sentinels().any(|(_, sentinel)| sentinel.tilt);
+    view.members
+        .iter()
+        .filter(|member| member.answers())
+        .map(|member| RoleSummary {
+            run_id: member.run_id.clone(),
+            description: member.to_string(),
+            is_ready: member.ready,
+            any_sentinel_in_tilt,
+        })
+        .collect()
+}
+
+/// Whether both problems are of the same kind and in the same container of the same workload.
+fn is_same_problem(old: &Problem, new: &Problem) -> bool {
+    // All pod problems count as one kind: between two crashes a container is merely not ready.
+    let are_pod_problems = old.kind.is_of_a_pod() && new.kind.is_of_a_pod();
+    let is_same_kind = old.kind == new.kind || are_pod_problems;
+    is_same_kind && old.workload == new.workload && old.container == new.container
+}
+
+/// Whether the member does not answer because of a password or a certificate.
+fn refuses_our_login(member: &Member) -> bool {
+    let State::Silent(reason) = &member.state else { return false };
+    ["WRONGPASS", "NOAUTH", "certificate"].iter().any(|word| reason.contains(word))
 }

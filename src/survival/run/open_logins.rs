@@ -1,4 +1,4 @@
-//! Tries to use a key without a password at each Redis that has one.
+//! Finds open logins: tries to use a key without the password at each Redis that has a password.
 
 use super::Run;
 use crate::survival::{
@@ -9,12 +9,16 @@ use crate::survival::{
 };
 use futures::future::try_join_all;
 
+/// Returns the open logins of every Redis that answers.
 pub(super) async fn find(run: &Run, view: &View) -> Result<Vec<OpenLogin>> {
-    let found = try_join_all(view.redis().map(|(member, _)| of_member(run, member))).await?;
-    Ok(found.into_iter().flatten().collect())
+    let attempts = view.redis().map(|(member, _)| find_at_member(run, member));
+    let logins_by_member = try_join_all(attempts).await?;
+    Ok(logins_by_member.into_iter().flatten().collect())
 }
 
-async fn of_member(run: &Run, member: &Member) -> Result<Vec<OpenLogin>> {
+/// Returns each login that needs no password at this Redis. One more entry gives the reason if an
+/// attempt had no clear answer.
+async fn find_at_member(run: &Run, member: &Member) -> Result<Vec<OpenLogin>> {
     let client = &run.deployment.client;
     let mut endpoint = run.deployment.endpoint(member)?;
     let config = &run.deployment.server(member)?.role.config;
@@ -30,19 +34,21 @@ async fn of_member(run: &Run, member: &Member) -> Result<Vec<OpenLogin>> {
         return Ok(Vec::new());
     }
 
-    let login = |user, unanswered: Option<String>| OpenLogin {
+    let anonymous = OpenLogin {
         workload: member.workload.clone(),
         container: member.container.clone(),
-        user,
+        user: None,
         has_requirepass: users.has_requirepass,
-        unanswered: unanswered.map(|why| run.plan.redactor.text(&why)),
+        unanswered: None,
     };
-    let mut open = Vec::new();
+    let mut logins = Vec::new();
     let mut unanswered =
         users.silence.as_ref().map(|why| format!("Redis did not list its users: {why}"));
     for stranger in &users.strangers {
         match stranger.try_keys(client, &endpoint).await? {
-            Admission::UsesKeys => open.push(login(stranger.user.clone(), None)),
+            Admission::UsesKeys => {
+                logins.push(OpenLogin { user: stranger.user.clone(), ..anonymous.clone() });
+            }
             Admission::Unknown(why) => {
                 unanswered =
                     Some(format!("a request without it was neither served nor refused: {why}"));
@@ -50,6 +56,9 @@ async fn of_member(run: &Run, member: &Member) -> Result<Vec<OpenLogin>> {
             Admission::Refused | Admission::Restricted => {}
         }
     }
-    open.extend(unanswered.map(|why| login(None, Some(why))));
-    Ok(open)
+
+    if let Some(reason) = unanswered {
+        logins.push(OpenLogin { unanswered: Some(run.plan.redactor.text(&reason)), ..anonymous });
+    }
+    Ok(logins)
 }

@@ -1,5 +1,5 @@
-//! What differs for a Redis that an operator runs: it links the servers, moves the master's label,
-//! and replaces the pods.
+//! The parts of a run that differ for a Redis that an operator manages. The operator links the
+//! servers, moves the master's label, and replaces the pods.
 
 use super::{Plan, Run};
 use crate::{
@@ -17,16 +17,17 @@ use crate::{
     },
 };
 
-/// Stands for the failure timeout of an operator, which no server reports.
+/// The assumed failure timeout of an operator, which no server reports.
 pub(super) const DETECTION_MS: u64 = 15_000;
 
 impl Plan {
-    /// The operator's resource for the Redis under test.
+    /// Returns the operator's custom resource for the Redis under test, or `None` if no operator
+    /// manages it.
     pub(crate) fn resource(&self) -> Option<ObjectKey> {
         self.resource_of(&self.redis.server)
     }
 
-    /// How long the config file lets the operator take to fail over.
+    /// Returns how long the config file lets the operator take to fail over, if it sets a time.
     pub(super) fn operator_failover_ms(&self) -> Option<u64> {
         let file = &self.set.get(&self.resource()?)?.place.file;
         let timeout = self.config.operator_failover(&[&self.path, file])?;
@@ -37,35 +38,37 @@ impl Plan {
         self.set.get(&server.id.workload)?.made_for()
     }
 
-    /// The servers of that resource, and the Sentinels of a resource that names it.
+    /// Returns the servers of the custom resource, and the Sentinels of a resource that names it.
+    /// The `bool` is true for a Sentinel. `None` if no operator manages the Redis under test.
     pub(super) fn operated_servers(&self) -> Option<Vec<(&Server, bool)>> {
-        let own = self.resource()?;
-        let is_own = |(server, is_sentinel): &(&Server, bool)| {
-            let Some(theirs) = self.resource_of(server).and_then(|key| self.set.get(&key)) else {
-                return false;
-            };
-            let mut names = Vec::new();
-            json::every_text(&theirs.json["spec"], &mut names);
-            theirs.key() == own
-                || *is_sentinel
-                    && theirs.namespace() == own.namespace
-                    && names.contains(&own.name.as_str())
+        let resource = self.resource()?;
+
+        let mut servers = vec![(&self.redis.server, false)];
+        for redis in &self.roles.redis {
+            if redis.server.id != self.redis.server.id {
+                servers.push((&redis.server, false));
+            }
+        }
+        servers.extend(self.roles.sentinels.iter().map(|sentinel| (&sentinel.server, true)));
+
+        servers.retain(|&(server, is_sentinel)| self.belongs_to(&resource, server, is_sentinel));
+        Some(servers)
+    }
+
+    /// Whether the server was made for the resource, or is a Sentinel whose own resource names it.
+    fn belongs_to(&self, resource: &ObjectKey, server: &Server, is_sentinel: bool) -> bool {
+        let Some(owner) = self.resource_of(server).and_then(|key| self.set.get(&key)) else {
+            return false;
         };
-        let others = self
-            .roles
-            .redis
-            .iter()
-            .filter(|redis| redis.server.id != self.redis.server.id)
-            .map(|redis| (&redis.server, false));
-        let sentinels = self.roles.sentinels.iter().map(|sentinel| (&sentinel.server, true));
-        Some(
-            [(&self.redis.server, false)]
-                .into_iter()
-                .chain(others)
-                .chain(sentinels)
-                .filter(is_own)
-                .collect(),
-        )
+        if owner.key() == *resource {
+            return true;
+        }
+
+        let mut spec_strings = Vec::new();
+        json::every_text(&owner.json["spec"], &mut spec_strings);
+        is_sentinel
+            && owner.namespace() == resource.namespace
+            && spec_strings.contains(&resource.name.as_str())
     }
 }
 
@@ -74,52 +77,52 @@ impl Run {
     pub(super) async fn mark_selected(&self, service: &ObjectKey, view: &mut View) -> Result {
         let live = self.target().get(service).await?.unwrap_or_default();
         for member in view.members.iter_mut().filter(|member| !member.is_sentinel) {
-            member.is_selected = Some(selector::selects(
-                &live["spec"]["selector"],
-                json::labels(&self.deployment.pod(member).json),
-            ));
+            let pod = self.deployment.pod(member);
+            let labels = json::labels(&pod.json);
+            member.is_selected = Some(selector::selects(&live["spec"]["selector"], labels));
         }
         Ok(())
     }
 
-    /// The Service that the operator points at the master alone, once it has set its labels. A
-    /// Service for masters that selects no pod at the timeout is returned too, so that its clients
-    /// fail.
+    /// Waits for the operator to set its labels, and returns the Service that selects the master
+    /// alone. A Service for masters that still selects no pod at the timeout is returned too, so
+    /// that its clients fail.
     pub(super) async fn master_service(
         &self,
         services: Vec<ServicePort>,
     ) -> Result<Option<ServicePort>> {
-        let until = self.deployment.now_ms() + self.timeouts.slack;
+        let until_ms = self.deployment.now_ms() + self.timeouts.slack;
+
         self.watch(async |view| {
-            let (mut view, mut empty) = (view.clone(), Vec::new());
+            let mut view = view.clone();
+            let mut without_pods = Vec::new();
             for service in services.iter().filter(|service| !service.headless) {
                 self.mark_selected(&service.key, &mut view).await?;
                 if view.misselected().is_none() {
                     return Ok(Poll::Ready(Some(service.clone())));
                 }
-                empty.extend(
-                    view.redis()
-                        .all(|(member, _)| member.is_selected == Some(false))
-                        .then_some(service),
-                );
+                if view.redis().all(|(member, _)| member.is_selected == Some(false)) {
+                    without_pods.push(service);
+                }
             }
-            if !empty.is_empty() && view.at_ms < until {
-                return Ok(self.awaiting("the operator to label the master", until));
+
+            if !without_pods.is_empty() && view.at_ms < until_ms {
+                return Ok(self.awaiting("the operator to label the master", until_ms));
             }
-            Ok(Poll::Ready(
-                empty.into_iter().find(|service| !is_for_readers(&service.key.name)).cloned(),
-            ))
+
+            let for_writers =
+                without_pods.into_iter().find(|service| !is_for_readers(&service.key.name));
+            Ok(Poll::Ready(for_writers.cloned()))
         })
         .await
     }
 
-    /// A client that has its connection does not notice where a new one would go.
+    /// Returns a problem if the master's Service selects a replica or leaves out the master. The
+    /// writes alone do not show this, because a client keeps the connection that it has.
     pub(super) fn selection_problem(&self, view: &View) -> Option<Problem> {
-        let (member, route) = (view.misselected()?, self.observation.borrow().route.clone());
-        Some(Problem::of(
-            ProblemKind::ClientsFail,
-            member,
-            format!("{route} {}", member.selection()),
-        ))
+        let member = view.misselected()?;
+        let route = self.observation.borrow().route.clone();
+        let text = format!("{route} {}", member.selection());
+        Some(Problem::of(ProblemKind::ClientsFail, member, text))
     }
 }

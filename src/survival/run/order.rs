@@ -1,5 +1,8 @@
-//! Starts replicas and Sentinels after their master, as their owner would, if they fail when all
-//! start at once.
+//! Restarts replicas and Sentinels after their master is up, if they fail when everything starts at
+//! once.
+//!
+//! An administrator who applies the manifests in order never sees such a failure. The run records
+//! it as an [`EarlyStart`] and goes on to test the deployment.
 
 use super::{Run, logs};
 use crate::{
@@ -14,26 +17,27 @@ use crate::{
     },
     targets::is_of,
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
 /// Programs, besides `redis-cli`, whose answer depends on another pod being up.
-const LOOKUPS: [&str; 6] = ["dig", "getent", "host", "nc", "nslookup", "ping"];
+const LOOKUP_PROGRAMS: [&str; 6] = ["dig", "getent", "host", "nc", "nslookup", "ping"];
 /// Annotations by which a tool applies an object after the others.
-const ORDERING: [&str; 3] =
+const ORDERING_ANNOTATIONS: [&str; 3] =
     ["argocd.argoproj.io/hook", "argocd.argoproj.io/sync-wave", "helm.sh/hook"];
 
-/// When a workload starts.
+/// The order in which workloads start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Phase {
+enum StartPhase {
     Masters,
     Replicas,
     Sentinels,
 }
 
 impl Run {
-    /// Returns the run for the deployment after that, or this one if the order cannot be at fault.
-    /// `limit` is for its pods.
+    /// Restarts the workloads that failed because they started too early, and returns a new run for
+    /// the deployment. Returns this run if the order cannot be the cause. If there is a `limit`,
+    /// the pods must be ready within it.
     pub(crate) async fn start_in_order(self, limit: Option<Duration>) -> Result<Self> {
         let shared = Arc::clone(&self.plan.interventions);
         let mut interventions = shared.lock().await;
@@ -45,58 +49,56 @@ impl Run {
                 break;
             }
             let log = self.log_of_failure(&workload).await;
-            self.start_again(&workload).await?;
+            self.recreate_pods_and_claims(&workload).await?;
             interventions.restarted.push(self.early_start(&workload, log));
         }
 
-        // Another scenario may have done it for the deployment that they share.
+        // Another scenario that shares the deployment may have restarted workloads too.
         let mut restarted = interventions.restarted.clone();
         drop(interventions);
+        let servers = &self.deployment.servers;
         restarted.retain(|start| {
-            self.deployment
-                .servers
-                .iter()
-                .any(|server| server.role.id.workload.to_string() == start.workload)
+            servers.iter().any(|server| server.role.id.workload.to_string() == start.workload)
         });
         if restarted.is_empty() {
             return Ok(self);
         }
 
-        let (target, client) =
-            (Arc::clone(&self.deployment.target), Arc::clone(&self.deployment.client));
+        let target = Arc::clone(&self.deployment.target);
+        let client = Arc::clone(&self.deployment.client);
         let mut run = Box::pin(Self::start(self.plan.clone(), target, client, limit)).await?;
+
+        // The order was the cause only where the restart has helped.
         let observation = run.observation.get_mut();
         for start in restarted {
-            let fails_again = observation.before.problems.iter().any(|problem| {
-                problem.workload == start.workload
-                    && (problem.kind.is_of_a_pod()
-                        || problem.kind == ProblemKind::SentinelWithoutMaster)
-            });
-            if !fails_again {
+            if !fails_to_start(&start.workload, &observation.before.problems) {
                 observation.early_starts.push(start);
             }
         }
         Ok(run)
     }
 
+    /// Returns the record of a workload that failed because it started before Redis was up.
     pub(super) fn early_start(&self, workload: &ObjectKey, log: Log) -> EarlyStart {
-        let set = &self.plan.set;
-        let is_applied_with_redis = set
-            .get(workload)
-            .zip(set.get(&self.plan.redis.server.id.workload))
-            .is_some_and(|(own, redis)| {
-                let annotations = json::map(&own.json, "/metadata/annotations");
-                let may_be_ordered = own.is_of_compose()
-                    || ORDERING.iter().any(|name| annotations.contains_key(*name));
-                !may_be_ordered
-                    && (self.plan.is_applied_at_once || own.place.file == redis.place.file)
-            });
+        let is_applied_with_redis = self.is_applied_with_redis(workload);
         EarlyStart { workload: workload.to_string(), log, is_applied_with_redis }
     }
 
-    /// The workloads of replicas and Sentinels that look for another pod at their start, and have
-    /// failed.
-    fn failed_followers(&self) -> Vec<(Phase, ObjectKey)> {
+    /// Whether the workload and Redis are applied together, with nothing that could order them.
+    fn is_applied_with_redis(&self, workload: &ObjectKey) -> bool {
+        let set = &self.plan.set;
+        let Some(object) = set.get(workload) else { return false };
+        let Some(redis) = set.get(&self.plan.redis.server.id.workload) else { return false };
+
+        let annotations = json::map(&object.json, "/metadata/annotations");
+        let may_be_ordered = object.is_of_compose()
+            || ORDERING_ANNOTATIONS.iter().any(|name| annotations.contains_key(*name));
+        !may_be_ordered && (self.plan.is_applied_at_once || object.place.file == redis.place.file)
+    }
+
+    /// Returns the workloads of replicas and Sentinels that look for another pod at their start and
+    /// have failed, in the order in which they should start.
+    fn failed_followers(&self) -> Vec<(StartPhase, ObjectKey)> {
         let mut failed = Vec::new();
         // An operator decides the order itself.
         if self.plan.resource().is_some() {
@@ -105,8 +107,8 @@ impl Run {
 
         for server in &self.deployment.servers {
             let workload = &server.role.id.workload;
-            let phase = self.phase(&workload.to_string());
-            let can_start_later = phase > Phase::Masters
+            let phase = self.start_phase(&workload.to_string());
+            let can_start_later = phase > StartPhase::Masters
                 && ["Deployment", "StatefulSet"].contains(&workload.kind.as_str());
             if can_start_later && self.has_failed(server) && self.looks_for_peers(server) {
                 failed.push((phase, workload.clone()));
@@ -116,27 +118,22 @@ impl Run {
         failed
     }
 
-    fn phase(&self, workload: &str) -> Phase {
-        let redis = || {
-            self.deployment
-                .servers
-                .iter()
-                .filter(|server| !server.is_sentinel)
-                .map(|server| &server.role)
-        };
-        let own: Vec<_> =
-            redis().filter(|server| server.id.workload.to_string() == workload).collect();
-        if own.is_empty() {
-            Phase::Sentinels
-        } else if own.iter().all(|server| self.replicates(server))
-            && !redis().all(|server| self.replicates(server))
-        {
-            Phase::Replicas
-        } else {
-            Phase::Masters
+    fn start_phase(&self, workload: &str) -> StartPhase {
+        let redis_servers = self.deployment.servers.iter().filter(|server| !server.is_sentinel);
+        let in_workload: Vec<_> = redis_servers
+            .clone()
+            .filter(|server| server.role.id.workload.to_string() == workload)
+            .collect();
+        if in_workload.is_empty() {
+            return StartPhase::Sentinels;
         }
+
+        let has_only_replicas = in_workload.iter().all(|server| self.replicates(&server.role));
+        let master_exists = redis_servers.clone().any(|server| !self.replicates(&server.role));
+        if has_only_replicas && master_exists { StartPhase::Replicas } else { StartPhase::Masters }
     }
 
+    /// Whether the server crash-loops, or is a Sentinel without a master.
     fn has_failed(&self, server: &Server) -> bool {
         let before = &self.observation.borrow().before;
         let crashes = before
@@ -144,39 +141,43 @@ impl Run {
             .members
             .iter()
             .any(|member| server.runs(member) && matches!(member.state, State::Crashing(_)));
-        crashes
-            || before.problems.iter().any(|problem| {
-                problem.is_in(server) && problem.kind == ProblemKind::SentinelWithoutMaster
-            })
+        let lacks_master = before.problems.iter().any(|problem| {
+            problem.is_in(server) && problem.kind == ProblemKind::SentinelWithoutMaster
+        });
+        crashes || lacks_master
     }
 
+    /// Whether a script that runs before the server starts depends on another pod being up.
     fn looks_for_peers(&self, server: &Server) -> bool {
         let id = &server.role.id;
-        let mut containers = self
-            .plan
-            .set
-            .get(&id.workload)
-            .and_then(Workload::of)
-            .into_iter()
-            .flat_map(|workload| workload.containers());
+        let Some(workload) = self.plan.set.get(&id.workload).and_then(Workload::of) else {
+            return false;
+        };
+        let mut containers = workload.containers();
         let Some(container) = containers.find(|container| container.pointer == id.pointer) else {
             return false;
         };
+
         let scripts = Script::up_to(&Index::of(&self.plan.set), &container);
         scripts
             .iter()
             .flat_map(Script::at_start)
-            .any(|command| command.is_redis_cli() || LOOKUPS.contains(&command.program()))
+            .any(|command| command.is_redis_cli() || LOOKUP_PROGRAMS.contains(&command.program()))
     }
 
-    /// Returns whether there is a master to find. With a limit, all earlier pods must be ready
-    /// within it.
-    async fn await_phases_before(&self, phase: Phase, limit: Option<Duration>) -> Result<bool> {
-        let is_earlier =
-            |problem: &Problem| problem.kind.is_of_a_pod() && self.phase(&problem.workload) < phase;
-        let earlier = self
-            .settle(&mut Progress::at_start(&self.timeouts).within(limit), 0, is_earlier)
-            .await?;
+    /// Waits for the pods of the earlier phases, and returns whether a master is ready. If there is
+    /// a `limit`, all those pods must also be ready within it.
+    async fn await_phases_before(
+        &self,
+        phase: StartPhase,
+        limit: Option<Duration>,
+    ) -> Result<bool> {
+        let is_earlier = |problem: &Problem| {
+            problem.kind.is_of_a_pod() && self.start_phase(&problem.workload) < phase
+        };
+        let mut progress = Progress::at_start(&self.timeouts).within(limit);
+        let earlier = self.settle(&mut progress, 0, is_earlier).await?;
+
         let has_master = earlier.view.masters().any(|(master, _)| master.ready);
         let is_late = limit.is_some() && !earlier.problems.is_empty();
         if !has_master || is_late {
@@ -187,21 +188,20 @@ impl Run {
         Ok(true)
     }
 
-    /// Waits until no name server remembers that a pod which is up had no name. A lookup would ask
-    /// only one of them.
+    /// Waits until no name server can still cache that the name of a running pod does not exist. A
+    /// lookup cannot prove this, because it asks only one of the name servers.
     pub(super) async fn await_dns(&self) -> Result {
-        let until = self.deployment.now_ms() + self.timeouts.dns();
+        let until_ms = self.deployment.now_ms() + self.timeouts.dns();
         self.watch(async |view| {
-            Ok(if view.at_ms < until {
-                self.awaiting("the DNS cache to expire", until)
-            } else {
-                Poll::Ready(())
-            })
+            if view.at_ms < until_ms {
+                return Ok(self.awaiting("the DNS cache to expire", until_ms));
+            }
+            Ok(Poll::Ready(()))
         })
         .await
     }
 
-    /// The log of a container of the workload that crash-loops; empty if none does.
+    /// Returns the log of a container of the workload that crash-loops; empty if none does.
     async fn log_of_failure(&self, workload: &ObjectKey) -> Log {
         let members = self.view().members;
         let crashing = members.iter().find(|member| {
@@ -217,30 +217,20 @@ impl Run {
 
     /// Replaces all pods of a workload, and the claims in which they may have left a wrong config
     /// file.
-    async fn start_again(&self, workload: &ObjectKey) -> Result {
+    async fn recreate_pods_and_claims(&self, workload: &ObjectKey) -> Result {
         let live = self.target().get(workload).await?.unwrap_or_default();
         let replicas = live["spec"]["replicas"].as_u64().unwrap_or(1);
         self.target().patch(workload, &json!({ "spec": { "replicas": 0 } })).await?;
         self.await_no_pods(workload).await?;
 
-        // A volume of the manifests is not bound a second time.
-        if self.plan.set.of_kind("PersistentVolume").next().is_none() {
-            for template in json::list(&live, "/spec/volumeClaimTemplates") {
-                for ordinal in 0..replicas {
-                    let name = format!(
-                        "{}-{}-{ordinal}",
-                        json::text(template, "/metadata/name"),
-                        workload.name
-                    );
-                    self.remove(&ObjectKey {
-                        kind: "PersistentVolumeClaim".into(),
-                        name,
-                        ..workload.clone()
-                    })
-                    .await?;
-                }
+        // A PersistentVolume from the manifests would not be bound a second time.
+        let has_static_volumes = self.plan.set.of_kind("PersistentVolume").next().is_some();
+        if !has_static_volumes {
+            for claim in claims_from_templates(workload, &live, replicas) {
+                self.remove(&claim).await?;
             }
         }
+
         self.target().patch(workload, &json!({ "spec": { "replicas": replicas } })).await?;
         Ok(())
     }
@@ -250,33 +240,57 @@ impl Run {
         if self.target().get(key).await?.is_some() {
             self.target().delete(key, None).await?;
         }
-        self.await_removal(&key.to_string(), async || Ok(self.target().get(key).await?.is_some()))
-            .await
+
+        let exists = async || Ok(self.target().get(key).await?.is_some());
+        self.await_removal(&key.to_string(), exists).await
     }
 
     pub(super) async fn await_no_pods(&self, workload: &ObjectKey) -> Result {
         let has_pods = async || {
-            Ok(self
-                .target()
-                .list("Pod", Some(&workload.namespace))
-                .await?
-                .iter()
-                .any(|pod| is_of(pod, workload)))
+            let pods = self.target().list("Pod", Some(&workload.namespace)).await?;
+            Ok(pods.iter().any(|pod| is_of(pod, workload)))
         };
         self.await_removal(&format!("the pods of {workload}"), has_pods).await
     }
 
-    async fn await_removal(&self, what: &str, exists: impl AsyncFn() -> Result<bool>) -> Result {
+    /// Polls until `exists` returns false. `name` stands for the removed objects in messages.
+    async fn await_removal(&self, name: &str, exists: impl AsyncFn() -> Result<bool>) -> Result {
         // A StatefulSet stops its pods one by one.
-        let until = self.deployment.now_ms()
-            + self.timeouts.start() * self.view().members.len().max(1) as u64;
-        self.watch(async |view| match (exists().await?, view.at_ms < until) {
-            (false, _) => Ok(Poll::Ready(())),
-            (true, true) => Ok(self.awaiting(format!("{what} to be deleted"), until)),
-            (true, false) => Err(Error::Undecided(format!(
-                "the cluster did not delete {what} for a start in order"
-            ))),
+        let member_count = self.view().members.len().max(1) as u64;
+        let until_ms = self.deployment.now_ms() + self.timeouts.start() * member_count;
+
+        self.watch(async |view| {
+            if !exists().await? {
+                return Ok(Poll::Ready(()));
+            }
+            if view.at_ms < until_ms {
+                return Ok(self.awaiting(format!("{name} to be deleted"), until_ms));
+            }
+            Err(Error::Undecided(format!("the cluster did not delete {name} for a start in order")))
         })
         .await
     }
+}
+
+/// Whether the workload has a pod that is not up, or a Sentinel without a master.
+fn fails_to_start(workload: &str, problems: &[Problem]) -> bool {
+    problems.iter().filter(|problem| problem.workload == workload).any(|problem| {
+        problem.kind.is_of_a_pod() || problem.kind == ProblemKind::SentinelWithoutMaster
+    })
+}
+
+/// Returns the claims that a StatefulSet creates for its pods from its `volumeClaimTemplates`.
+fn claims_from_templates(workload: &ObjectKey, live: &Value, replicas: u64) -> Vec<ObjectKey> {
+    let mut claims = Vec::new();
+    for template in json::list(live, "/spec/volumeClaimTemplates") {
+        let template_name = json::text(template, "/metadata/name");
+        for ordinal in 0..replicas {
+            claims.push(ObjectKey {
+                kind: "PersistentVolumeClaim".into(),
+                name: format!("{template_name}-{}-{ordinal}", workload.name),
+                ..workload.clone()
+            });
+        }
+    }
+    claims
 }

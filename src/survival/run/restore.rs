@@ -1,54 +1,65 @@
-//! Leaves a Redis with nothing but a snapshot, where its manifests restore one.
+//! Tests the restore of a backup, for manifests that have one: replaces the data files of Redis
+//! with a snapshot under the name that the restore uses, and kills Redis.
 
 use super::{FaultKind, Run, Save};
-use crate::survival::{Error, Result};
+use crate::survival::{Error, Result, view::Member};
 
-/// Its arguments are the data directory, the snapshot, the name that the restore gives it, and the
-/// two names of the append-only files.
-const REPLACE: &str = r#"cd "$0" && mv "$1" .backup && rm -rf "./$3" "./$4" && mv .backup "$2""#;
+/// A shell script whose arguments are the data directory, the snapshot, the name that the restore
+/// gives the snapshot, and the two names of the append-only files.
+const REPLACE_SCRIPT: &str =
+    r#"cd "$0" && mv "$1" .backup && rm -rf "./$3" "./$4" && mv .backup "$2""#;
 
 impl Run {
+    /// Restarts Redis with nothing but a snapshot. Skips the event if the manifests have no restore
+    /// that can be tested.
     pub(in crate::survival) async fn restore_backup(&self) -> Result {
-        let restore = match &self.plan.usage.restore {
-            Some(restore) if restore.converts => Err(format!(
+        let Some(restore) = &self.plan.usage.restore else {
+            self.skip("no init container or Job restores a backup".to_owned());
+            return Ok(());
+        };
+        if restore.converts {
+            self.skip(format!(
                 "{} converts its backup, and the test has no backup to give it",
                 restore.by
-            )),
-            Some(_) if self.view().members.len() > 1 => {
-                Err("a restore is tested only for a single Redis".to_owned())
-            }
-            Some(restore) => Ok(restore),
-            None => Err("no init container or Job restores a backup".to_owned()),
-        };
-        let Ok(restore) = restore.map_err(|reason| self.skip(reason)) else { return Ok(()) };
-        // No backup has the writes that come after it.
+            ));
+            return Ok(());
+        }
+        if self.view().members.len() > 1 {
+            self.skip("a restore is tested only for a single Redis".to_owned());
+            return Ok(());
+        }
+
+        // Writes after the snapshot could not be in any backup.
         self.stop_clients().await?;
         let master = self.master();
-        if self.save(&master, Save::Snapshot, false).await?.is_none_or(|saved| !saved.succeeded) {
+        let snapshot = self.save(&master, Save::Snapshot, false).await?;
+        if snapshot.is_none_or(|snapshot| !snapshot.succeeded) {
             return Err(Error::Untested(
                 "Redis cannot save the snapshot that stands in for the backup".into(),
             ));
         }
+        // Discard the measurements that the save has recorded.
         self.observation.borrow_mut().capacity = None;
+
+        self.keep_only_snapshot(&master, &restore.file).await?;
+        self.inject_fault(FaultKind::Kill, &[master]).await
+    }
+
+    /// Renames the snapshot to `restored_name`, and deletes the append-only files.
+    async fn keep_only_snapshot(&self, master: &Member, restored_name: &str) -> Result {
         let shard = self.observation.borrow().shards[0].clone();
-        let [snapshot, folder, file] = shard.data_files();
-        let command = [
-            "sh",
-            "-c",
-            REPLACE,
-            &shard.persistence.directory,
-            snapshot,
-            &restore.file,
-            folder,
-            file,
-        ];
-        let output = self.target().exec(&self.deployment.container(&master), &command, b"").await?;
+        let data_dir = shard.persistence.directory.as_str();
+        let [snapshot, aof_dir, aof_file] = shard.data_files();
+        let command =
+            ["sh", "-c", REPLACE_SCRIPT, data_dir, snapshot, restored_name, aof_dir, aof_file];
+
+        let output = self.target().exec(&self.deployment.container(master), &command, b"").await?;
         if output.code != 0 {
             return Err(Error::Untested(format!(
                 "the data files cannot be replaced: {}",
                 String::from_utf8_lossy(&output.stderr).trim()
             )));
         }
-        self.inject_fault(FaultKind::Kill, &[master]).await
+        Ok(())
     }
 }

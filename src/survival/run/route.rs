@@ -1,4 +1,5 @@
-//! Chooses how clients connect: the way the set's own applications do.
+//! Chooses how the run's clients connect to Redis: the same way as the applications in the
+//! manifests. Also checks whether the Services for writers lead to replicas.
 
 use super::{Run, shards::LiveShard};
 use crate::{
@@ -19,21 +20,25 @@ use crate::{
 };
 use k8s_openapi::api::core::v1::Pod;
 use serde::Deserialize as _;
+use serde_json::Value;
 
-/// Connections per Service. One replica behind it, beside the master, is missed once in a million
-/// samples.
+/// The connections that sample one Service. If it leads to the master and one replica, they all
+/// miss the replica once in a million samples.
 const CONNECTIONS: usize = 20;
 
+/// The way in which the run's clients reach the master.
 pub(super) enum Route {
     Service(ServicePort),
+    /// The Service of a proxy in front of Redis.
     Proxy(ServicePort),
     Sentinels,
     Cluster,
-    /// No Service leads to the master alone.
+    /// The address of the master's pod, because no Service leads to the master alone.
     Pods,
 }
 
 impl Route {
+    /// Returns the route as the observation records it.
     pub(super) fn recorded(&self) -> ClientRoute {
         match self {
             Self::Service(service) => ClientRoute::Service(service.key.name.clone()),
@@ -45,13 +50,6 @@ impl Route {
     }
 }
 
-fn through(login: &Endpoint, service: &ServicePort) -> Endpoint {
-    login.at(
-        format!("{}.{}.svc.cluster.local", service.key.name, service.key.namespace),
-        if service.headless { login.port } else { service.port },
-    )
-}
-
 impl Run {
     pub(super) async fn choose_route(&self, view: &View) -> Result<Route> {
         let is_healthy = self.observation.borrow().before.problems.is_empty();
@@ -59,133 +57,125 @@ impl Run {
         if topology == Topology::Cluster {
             return Ok(Route::Cluster);
         }
-        let by_sentinels = topology == Topology::Sentinel && is_healthy;
+
+        let has_sentinels = topology == Topology::Sentinel;
+        let without_service =
+            if has_sentinels && is_healthy { Route::Sentinels } else { Route::Pods };
         // A pod with a blocked sidecar is in no Service.
-        if self.expected.masters != Some(1)
-            || view.members.iter().any(|member| member.blocked_sidecar.is_some())
-        {
-            return Ok(if by_sentinels { Route::Sentinels } else { Route::Pods });
+        let has_blocked_sidecar =
+            view.members.iter().any(|member| member.blocked_sidecar.is_some());
+        if self.expected.masters != Some(1) || has_blocked_sidecar {
+            return Ok(without_service);
         }
+
         if self.plan.resource().is_some()
-            && let Some(service) = self.master_service(self.services().await?).await?
+            && let Some(service) = self.master_service(self.services_of_master().await?).await?
         {
             return Ok(Route::Service(service));
         }
+
         self.sample_services(view).await?;
-        if let Some(proxy) = self
-            .proxies()
-            .into_iter()
-            .find(|proxy| is_healthy && self.plan.missing_image(&proxy.id).is_none())
-        {
+        let can_run = |proxy: &Proxy| self.plan.missing_image(&proxy.id).is_none();
+        if is_healthy && let Some(proxy) = self.proxies().into_iter().find(can_run) {
             self.await_proxy(&proxy).await?;
             return Ok(Route::Proxy(proxy.services[0].clone()));
         }
-        let mut services = self.services().await?;
-        let is_shared = |service: &ServicePort| {
-            let own = self.shards.borrow()[0].master.clone();
-            let mut behind = self
-                .plan
-                .roles
-                .redis
-                .iter()
-                .filter(|redis| redis.server.services.contains(service));
-            behind.any(|redis| {
-                redis.server.id.workload.to_string() != own.workload
-                    || redis.server.replicas != Some(1) && !self.expected.unready_replicas
-            })
-        };
-        services.retain(|service| !is_shared(service));
-        let of_application = services.iter().find(|service| self.application_of(service).is_some());
-        Ok(
-            match of_application.or_else(|| {
-                ServicePort::of_clients(&services).filter(|_| topology != Topology::Sentinel)
-            }) {
-                Some(service) => Route::Service(service.clone()),
-                None if by_sentinels => Route::Sentinels,
-                None => Route::Pods,
-            },
-        )
+
+        let mut services = self.services_of_master().await?;
+        services.retain(|service| !self.leads_to_other_redis(service));
+        let mut chosen = services.iter().find(|service| self.application_of(service).is_some());
+        if chosen.is_none() && !has_sentinels {
+            chosen = ServicePort::of_clients(&services);
+        }
+        match chosen {
+            Some(service) => Ok(Route::Service(service.clone())),
+            None => Ok(without_service),
+        }
     }
 
-    /// The proxies in front of this deployment that have a Service.
+    /// Whether the Service may also lead to a Redis other than the first master.
+    fn leads_to_other_redis(&self, service: &ServicePort) -> bool {
+        let master = self.master();
+        let servers = self.plan.roles.redis.iter().map(|redis| &redis.server);
+        servers.filter(|server| server.services.contains(service)).any(|server| {
+            let has_ready_replicas = server.replicas != Some(1) && !self.expected.unready_replicas;
+            server.id.workload.to_string() != master.workload || has_ready_replicas
+        })
+    }
+
+    /// Returns the proxies in front of this deployment that have a Service.
     pub(crate) fn proxies(&self) -> Vec<Proxy> {
-        let is_own = |proxy: &Proxy| {
-            self.deployment
-                .servers
-                .iter()
-                .any(|server| proxy.backends.contains(&server.role.id.workload))
+        let servers = &self.deployment.servers;
+        let is_in_front = |proxy: &Proxy| {
+            servers.iter().any(|server| proxy.backends.contains(&server.role.id.workload))
         };
-        self.plan
-            .roles
-            .proxies(&Index::of(&self.plan.set))
-            .into_iter()
-            .filter(|proxy| is_own(proxy) && !proxy.services.is_empty())
-            .collect()
+
+        let mut proxies = self.plan.roles.proxies(&Index::of(&self.plan.set));
+        proxies.retain(|proxy| is_in_front(proxy) && !proxy.services.is_empty());
+        proxies
     }
 
-    /// Waits for a ready pod of the proxy. If none comes, the clients' errors show it.
+    /// Waits for a ready pod of the proxy. If none gets ready, the clients' errors show it.
     async fn await_proxy(&self, proxy: &Proxy) -> Result {
-        let (workload, until) =
-            (&proxy.id.workload, self.deployment.now_ms() + self.timeouts.start());
+        let workload = &proxy.id.workload;
+        let until_ms = self.deployment.now_ms() + self.timeouts.start();
+
         self.watch(async |view| {
-            let mut is_ready = false;
-            for pod in self
-                .deployment
-                .target
-                .list("Pod", Some(&workload.namespace))
-                .await?
-                .iter()
-                .filter(|pod| is_of(pod, workload))
-            {
-                let conditions = Pod::deserialize(pod)?
-                    .status
-                    .and_then(|status| status.conditions)
-                    .unwrap_or_default();
-                is_ready |= conditions
-                    .iter()
-                    .any(|condition| condition.type_ == "Ready" && condition.status == "True");
+            let pods = self.deployment.target.list("Pod", Some(&workload.namespace)).await?;
+            let mut has_ready_pod = false;
+            for pod in pods.iter().filter(|pod| is_of(pod, workload)) {
+                has_ready_pod |= is_ready(pod)?;
             }
-            Ok(if is_ready || view.at_ms > until {
-                Poll::Ready(())
-            } else {
-                self.awaiting(format!("{workload} to be ready"), until)
-            })
+
+            if has_ready_pod || view.at_ms > until_ms {
+                return Ok(Poll::Ready(()));
+            }
+            Ok(self.awaiting(format!("{workload} to be ready"), until_ms))
         })
         .await
     }
 
-    /// The Service through which applications reach the first master, with its login.
+    /// Returns the address and login of the Service through which applications reach the first
+    /// master, or `None` if there is no such Service.
     pub(crate) async fn service(&self) -> Result<Option<Endpoint>> {
         // The masters of a Cluster may listen on different ports, so the login must be that of the
-        // Service's own.
-        let first = self.observation.borrow().before.view.master(None).cloned();
+        // master behind the Service.
+        let initial_master = self.master_before_event();
         let mut login = self.deployment.endpoint(&self.master())?;
-        if let Some(first) = first.filter(|first| first.workload != self.master().workload) {
-            login = self.deployment.endpoint(&first)?;
+        if let Some(initial_master) = initial_master
+            && initial_master.workload != self.master().workload
+        {
+            login = self.deployment.endpoint(&initial_master)?;
         }
-        Ok(ServicePort::of_clients(&self.services().await?).map(|service| through(&login, service)))
+
+        let services = self.services_of_master().await?;
+        Ok(ServicePort::of_clients(&services).map(|service| via_service(&login, service)))
     }
 
-    /// The Services that led to the first master, at the port that our login uses.
-    async fn services(&self) -> Result<Vec<ServicePort>> {
-        let Some(master) = self.observation.borrow().before.view.master(None).cloned() else {
-            return Ok(Vec::new());
-        };
-        let (login, mut role) =
-            (self.deployment.endpoint(&master)?, self.deployment.server(&master)?.role.clone());
+    fn master_before_event(&self) -> Option<Member> {
+        self.observation.borrow().before.view.master(None).cloned()
+    }
+
+    /// Returns the Services that led to the first master before the event, at the port that our
+    /// login uses.
+    async fn services_of_master(&self) -> Result<Vec<ServicePort>> {
+        let Some(master) = self.master_before_event() else { return Ok(Vec::new()) };
+        let login = self.deployment.endpoint(&master)?;
+        let mut role = self.deployment.server(&master)?.role.clone();
         if login.tls.is_none() {
             role.listens_on(login.port, &self.plan.set);
         }
-        let pinned = role
+
+        let pod_services = role
             .pod_services(&Index::of(&self.plan.set))
             .into_iter()
             .filter(|(pod, _)| *pod == master.pod)
             .map(|(_, service)| service);
+        let candidates = pod_services.chain(role.services);
+
         let mut services = Vec::new();
-        for service in
-            pinned.chain(role.services).filter(|service| service.tls == login.tls.is_some())
-        {
-            // The API server may have refused it.
+        for service in candidates.filter(|service| service.tls == login.tls.is_some()) {
+            // The API server may have refused the Service.
             if self.deployment.target.get(&service.key).await?.is_some() {
                 services.push(service);
             }
@@ -193,133 +183,184 @@ impl Run {
         Ok(services)
     }
 
-    /// An application whose only address for writing to this deployment is the Service.
+    /// Returns the workload of an application whose only address for writing to this deployment is
+    /// the Service.
     fn application_of(&self, service: &ServicePort) -> Option<String> {
-        let (proxies, servers) =
-            (self.plan.roles.proxies(&Index::of(&self.plan.set)), &self.deployment.servers);
-        let is_elsewhere = |address: &Address| {
-            let mut others = self
-                .plan
-                .roles
-                .servers()
-                .filter(|other| servers.iter().all(|server| server.role.id != other.id));
-            address.service != service.key
-                && others
-                    .any(|other| other.services.iter().any(|theirs| theirs.key == address.service))
-        };
-        let is_the_service = |address: &Address| {
-            address.host.split('.').next() == Some(&service.key.name)
-                && address.port.is_none_or(|port| port == service.port)
-                && !address.variable.to_lowercase().contains("sentinel")
-        };
-        let mut applications = self.plan.roles.clients.iter().filter(|client| {
-            let is_infrastructure = servers
-                .iter()
-                .map(|server| &server.role.id)
-                .chain(proxies.iter().map(|proxy| &proxy.id))
-                .any(|id| id.workload == client.id.workload);
-            let mut writing = client
-                .addresses
-                .iter()
-                .filter(|address| !is_for_readers(&address.variable) && !is_elsewhere(address))
-                .peekable();
-            !client.ends
-                && !is_infrastructure
-                && writing.peek().is_some()
-                && writing.all(is_the_service)
-        });
-        applications.next().map(|client| client.id.workload.to_string())
+        let proxies = self.plan.roles.proxies(&Index::of(&self.plan.set));
+        let servers = &self.deployment.servers;
+
+        for client in &self.plan.roles.clients {
+            let workload = &client.id.workload;
+            let is_server = servers.iter().any(|server| server.role.id.workload == *workload);
+            let is_proxy = proxies.iter().any(|proxy| proxy.id.workload == *workload);
+            if client.ends || is_server || is_proxy {
+                continue;
+            }
+            if self.writes_only_to(service, &client.addresses) {
+                return Some(workload.to_string());
+            }
+        }
+        None
+    }
+
+    /// Whether some of the addresses are for writing to this deployment, and all of those name the
+    /// Service.
+    fn writes_only_to(&self, service: &ServicePort, addresses: &[Address]) -> bool {
+        let for_writing: Vec<&Address> = addresses
+            .iter()
+            .filter(|address| !is_for_readers(&address.variable))
+            .filter(|address| address.service == service.key || !self.is_of_other_redis(address))
+            .collect();
+        !for_writing.is_empty() && for_writing.iter().all(|address| names_service(address, service))
+    }
+
+    /// Whether the address names a Service of a server outside this deployment.
+    fn is_of_other_redis(&self, address: &Address) -> bool {
+        let servers = &self.deployment.servers;
+        self.plan
+            .roles
+            .servers()
+            .filter(|other| servers.iter().all(|server| server.role.id != other.id))
+            .flat_map(|other| &other.services)
+            .any(|service| service.key == address.service)
     }
 
     /// Records whether the Services that are meant for writers lead to replicas.
     pub(super) async fn sample_services(&self, view: &View) -> Result {
-        let (topology, after_fault) = (view.topology(), self.has_faults());
-        let Some(master) = view
-            .master(None)
-            .filter(|_| matches!(topology, Topology::Replicated | Topology::Sentinel))
-        else {
+        let topology = view.topology();
+        let after_fault = self.has_faults();
+        if !matches!(topology, Topology::Replicated | Topology::Sentinel) {
             return Ok(());
-        };
+        }
+        let Some(master) = view.master(None) else { return Ok(()) };
+
         let key = format!("{}{NOBODYS}", self.deployment.server(master)?.access.key_prefix());
-        let services = self.services().await?;
-        let is_only_way = topology == Topology::Replicated
+        let services = self.services_of_master().await?;
+        let has_single_entry = topology == Topology::Replicated
             && self.proxies().is_empty()
             && services.iter().filter(|service| !service.headless).count() == 1;
+
         for service in services.iter().filter(|service| !is_for_readers(&service.key.name)) {
             let application = self.application_of(service);
-            if application.is_none() && (service.headless || !is_only_way) {
+            let is_only_entry = has_single_entry && !service.headless;
+            if application.is_none() && !is_only_entry {
                 continue;
             }
+
             let login = self.deployment.endpoint(master)?;
-            // The name of a headless Service resolves to all its pods, and a client may pick any.
-            let is_behind = |member: &Member| {
-                member.ready
-                    && self
-                        .deployment
-                        .server(member)
-                        .is_ok_and(|server| server.role.services.contains(service))
-            };
-            let pods = view.redis().filter(|(member, _)| service.headless && is_behind(member));
-            let mut endpoints: Vec<Endpoint> =
-                pods.map(|(member, _)| login.at(&member.ip, login.port)).collect();
-            if endpoints.is_empty() {
-                endpoints = vec![through(&login, service); CONNECTIONS];
-            }
-            let mut sample = ServiceSample {
+            let endpoints = self.endpoints_to_sample(service, &login, view);
+            let read_only = self.count_read_only(&endpoints, &key).await?;
+            self.observation.borrow_mut().services.push(ServiceSample {
                 service: service.key.name.clone(),
                 application,
                 after_fault,
                 connections: endpoints.len(),
-                read_only: 0,
-            };
-            for endpoint in &endpoints {
-                let reply = self
-                    .deployment
-                    .client
-                    .command_within(endpoint, &["SET", &key, "", "XX"], LIMITS)
-                    .await?;
-                sample.read_only += usize::from(
-                    matches!(reply.answer, Answer::Refused(why) if why.starts_with("READONLY")),
-                );
-            }
-            self.observation.borrow_mut().services.push(sample);
+                read_only,
+            });
         }
         Ok(())
     }
 
-    /// Where the shard's client connects; `None` while the view offers nothing better than what it
-    /// has.
+    /// Returns one endpoint for each connection that samples the Service.
+    fn endpoints_to_sample(
+        &self,
+        service: &ServicePort,
+        login: &Endpoint,
+        view: &View,
+    ) -> Vec<Endpoint> {
+        let mut endpoints = Vec::new();
+
+        // The name of a headless Service resolves to all its pods, and a client may pick any.
+        if service.headless {
+            for (member, _) in view.redis() {
+                if member.ready
+                    && let Ok(server) = self.deployment.server(member)
+                    && server.role.services.contains(service)
+                {
+                    endpoints.push(login.at(&member.ip, login.port));
+                }
+            }
+        }
+
+        if endpoints.is_empty() {
+            return vec![via_service(login, service); CONNECTIONS];
+        }
+        endpoints
+    }
+
+    /// Tries one write at each endpoint, and returns how many were answered with `READONLY`.
+    async fn count_read_only(&self, endpoints: &[Endpoint], key: &str) -> Result<usize> {
+        // With `XX`, a master does not create the key.
+        let command = ["SET", key, "", "XX"];
+
+        let mut read_only = 0;
+        for endpoint in endpoints {
+            let reply = self.deployment.client.command_within(endpoint, &command, LIMITS).await?;
+            if matches!(reply.answer, Answer::Refused(error) if error.starts_with("READONLY")) {
+                read_only += 1;
+            }
+        }
+        Ok(read_only)
+    }
+
+    /// Returns where the shard's client should connect, or `None` if it should keep its current
+    /// endpoint.
     pub(super) fn address(&self, shard: &LiveShard, view: &View) -> Result<Option<Endpoint>> {
         let login = self.deployment.endpoint(&shard.master)?;
-        let by_sentinels = match &*self.route.borrow() {
+        let uses_sentinels = match &*self.route.borrow() {
             None => return Ok(None),
             Some(Route::Pods) => return Ok(Some(login)),
-            Some(Route::Service(service)) => return Ok(Some(through(&login, service))),
+            Some(Route::Service(service)) => return Ok(Some(via_service(&login, service))),
             Some(Route::Proxy(service)) => {
                 // Some proxies close the connection at `INFO`, and others answer it themselves.
-                let mut endpoint = through(&login, service);
+                let mut endpoint = via_service(&login, service);
                 endpoint.renamed.insert("INFO".into(), "".into());
                 return Ok(Some(endpoint));
             }
             Some(Route::Sentinels) => true,
             Some(Route::Cluster) => false,
         };
-        let seeds = view
+
+        // The client finds the master by asking the Sentinels or the cluster nodes.
+        let seeds: Vec<Endpoint> = view
             .members
             .iter()
-            .filter(|member| member.is_sentinel == by_sentinels && member.answers());
-        let seeds =
-            seeds.map(|member| self.deployment.endpoint(member)).collect::<Result<Vec<_>>>()?;
-        let addresses: Vec<(String, u16)> =
-            seeds.iter().map(|seed| (seed.host.clone(), seed.port)).collect();
+            .filter(|member| member.is_sentinel == uses_sentinels && member.answers())
+            .map(|member| self.deployment.endpoint(member))
+            .collect::<Result<_>>()?;
         // A client keeps a working connection, even to a master that has been replaced.
         if seeds.is_empty() || shard.writer.is_writing() {
             return Ok(None);
         }
+
+        let addresses: Vec<(String, u16)> =
+            seeds.iter().map(|seed| (seed.host.clone(), seed.port)).collect();
         let login = login.at("", login.port);
         Ok(Some(match &shard.monitor {
-            Some(name) if by_sentinels => login.via_sentinels(name, &seeds[0], addresses),
+            Some(name) if uses_sentinels => login.via_sentinels(name, &seeds[0], addresses),
             _ => login.via_cluster(addresses, &shard.prefix),
         }))
     }
+}
+
+/// Returns the same login at the DNS name of the Service.
+fn via_service(login: &Endpoint, service: &ServicePort) -> Endpoint {
+    let host = format!("{}.{}.svc.cluster.local", service.key.name, service.key.namespace);
+    // A headless Service maps no ports.
+    let port = if service.headless { login.port } else { service.port };
+    login.at(host, port)
+}
+
+/// Whether an application uses the address to reach Redis, not a Sentinel, through this Service.
+fn names_service(address: &Address, service: &ServicePort) -> bool {
+    let is_same_name = address.host.split('.').next() == Some(service.key.name.as_str());
+    let is_same_port = address.port.is_none_or(|port| port == service.port);
+    let is_for_sentinels = address.variable.to_lowercase().contains("sentinel");
+    is_same_name && is_same_port && !is_for_sentinels
+}
+
+fn is_ready(pod: &Value) -> Result<bool> {
+    let status = Pod::deserialize(pod)?.status;
+    let conditions = status.and_then(|status| status.conditions).unwrap_or_default();
+    Ok(conditions.iter().any(|condition| condition.type_ == "Ready" && condition.status == "True"))
 }

@@ -1,5 +1,6 @@
-//! Writes data as applications have it, beside the strings: one key of each usual type, and one
-//! that expires.
+//! Writes sample keys beside the plain strings of the run's clients: one key of each type that
+//! applications commonly use, and one key that expires. After the event, checks that they are still
+//! there.
 
 use super::Run;
 use crate::survival::{
@@ -9,32 +10,47 @@ use crate::survival::{
 };
 use std::collections::BTreeSet;
 
-/// More databases would leave each too few of the writes.
+/// With more databases, each would get too few of the writes.
 const MAX_DATABASES: usize = 16;
 
-const TTL: &str = "TTL KEY";
+const READ_TTL: &str = "TTL KEY";
 
-/// The name of a key, the commands that write it, and one that reads it. `KEY` stands for the key.
-const TYPES: [(&str, &[&str], &str); 7] = [
-    ("hash", &["HSET KEY field value"], "HGET KEY field"),
-    ("list", &["RPUSH KEY one two"], "LRANGE KEY 0 -1"),
-    ("set", &["SADD KEY member"], "SMEMBERS KEY"),
-    ("sorted-set", &["ZADD KEY 1.5 member"], "ZSCORE KEY member"),
-    ("hyperloglog", &["PFADD KEY one two"], "PFCOUNT KEY"),
+/// The commands for one sample key. In each, `KEY` stands for the key.
+struct SampleRecipe {
+    /// The name of the key, without the shard's prefix.
+    name: &'static str,
+    writes: &'static [&'static str],
+    read: &'static str,
+}
+
+const RECIPES: [SampleRecipe; 7] = [
+    SampleRecipe { name: "hash", writes: &["HSET KEY field value"], read: "HGET KEY field" },
+    SampleRecipe { name: "list", writes: &["RPUSH KEY one two"], read: "LRANGE KEY 0 -1" },
+    SampleRecipe { name: "set", writes: &["SADD KEY member"], read: "SMEMBERS KEY" },
+    SampleRecipe {
+        name: "sorted-set",
+        writes: &["ZADD KEY 1.5 member"],
+        read: "ZSCORE KEY member",
+    },
+    SampleRecipe { name: "hyperloglog", writes: &["PFADD KEY one two"], read: "PFCOUNT KEY" },
     // SETEX would reach the append-only file as SET, which Redis cannot replay where SET is
     // renamed.
-    ("expiring", &["SET KEY value", "EXPIRE KEY 86400"], TTL),
+    SampleRecipe {
+        name: "expiring",
+        writes: &["SET KEY value", "EXPIRE KEY 86400"],
+        read: READ_TTL,
+    },
     // XREADGROUP would reach the append-only file as a transaction, which an ACL may refuse to
     // replay.
-    (
-        "pending-stream-entry",
-        &[
+    SampleRecipe {
+        name: "pending-stream-entry",
+        writes: &[
             "XADD KEY 1-1 job one",
             "XGROUP CREATE KEY workers $",
             "XCLAIM KEY workers worker 0 1-1 FORCE JUSTID",
         ],
-        "XPENDING KEY workers",
-    ),
+        read: "XPENDING KEY workers",
+    },
 ];
 
 /// A key that was written, with the answer to the command that reads it.
@@ -45,107 +61,111 @@ pub(super) struct Sample {
     answer: Answer,
 }
 
+impl Sample {
+    /// Whether a later reply to the read command shows that the key is intact.
+    fn is_confirmed_by(&self, reply: &Reply) -> bool {
+        if self.read == READ_TTL {
+            // A time to live counts down, so it only has to be positive.
+            reply.number().is_some_and(|seconds| seconds > 0)
+        } else {
+            reply.answer == self.answer
+        }
+    }
+}
+
+/// Splits a command of a recipe into its words, and puts the key in the place of `KEY`.
+fn command_words<'a>(command: &'a str, key: &'a str) -> Vec<&'a str> {
+    command.split(' ').map(|word| if word == "KEY" { key } else { word }).collect()
+}
+
 impl Run {
-    /// Sends commands for one key of a shard.
-    async fn on_key(
+    /// Sends commands for one sample key of a shard.
+    async fn send_sample_commands(
         &self,
-        index: usize,
+        shard_index: usize,
         endpoint: &Endpoint,
         name: &str,
         commands: &[&str],
     ) -> Result<Vec<Reply>> {
-        let key = format!("{}{name}", self.shards.borrow()[index].prefix);
-        let words: Vec<Vec<&str>> = commands
-            .iter()
-            .map(|command| {
-                command.split(' ').map(|word| if word == "KEY" { &key } else { word }).collect()
-            })
-            .collect();
-        Ok(self
-            .deployment
-            .client
-            .commands(
-                endpoint,
-                &words.iter().map(Vec::as_slice).collect::<Vec<_>>(),
-                Limits::PATIENT,
-            )
-            .await?)
+        let key = format!("{}{name}", self.shards.borrow()[shard_index].prefix);
+        let words: Vec<Vec<&str>> =
+            commands.iter().map(|command| command_words(command, &key)).collect();
+        let commands: Vec<&[&str]> = words.iter().map(Vec::as_slice).collect();
+        Ok(self.deployment.client.commands(endpoint, &commands, Limits::PATIENT).await?)
     }
 
-    /// Writes each type that the ACL and the version allow, unless the shard has them. Returns how
-    /// many it wrote.
-    pub(super) async fn write_samples(&self, index: usize, endpoint: &Endpoint) -> Result<usize> {
-        if !self.shards.borrow()[index].samples.is_empty() {
+    /// Writes each sample key that the ACL and the version allow, unless the shard already has its
+    /// samples. Returns how many keys were written.
+    pub(super) async fn write_samples(
+        &self,
+        shard_index: usize,
+        endpoint: &Endpoint,
+    ) -> Result<usize> {
+        if !self.shards.borrow()[shard_index].samples.is_empty() {
             return Ok(0);
         }
-        for (name, writes, read) in TYPES {
-            let mut answers =
-                self.on_key(index, endpoint, name, &[writes, &[read]].concat()).await?;
-            if answers.iter().all(|reply| matches!(reply.answer, Answer::Value(_))) {
-                self.shards.borrow_mut()[index].samples.extend(answers.pop().map(|reply| Sample {
-                    name,
-                    read,
-                    answer: reply.answer,
-                }));
+
+        for SampleRecipe { name, writes, read } in RECIPES {
+            let commands = [writes, &[read]].concat();
+            let mut replies =
+                self.send_sample_commands(shard_index, endpoint, name, &commands).await?;
+
+            let all_succeeded =
+                replies.iter().all(|reply| matches!(reply.answer, Answer::Value(_)));
+            if all_succeeded && let Some(read_reply) = replies.pop() {
+                let sample = Sample { name, read, answer: read_reply.answer };
+                self.shards.borrow_mut()[shard_index].samples.push(sample);
             }
         }
-        Ok(self.shards.borrow()[index].samples.len())
+        Ok(self.shards.borrow()[shard_index].samples.len())
     }
 
-    /// The same for every master, in addition to its other writes.
+    /// Writes the sample keys to every master, and adds them to its acknowledged writes.
     pub(in crate::survival) async fn add_samples(&self) -> Result {
-        for (index, master) in self
-            .masters(&self.view())
-            .into_iter()
-            .enumerate()
-            .filter_map(|(index, master)| Some((index, master?)))
-        {
-            let count = self.write_samples(index, &self.deployment.endpoint(&master)?).await?;
-            self.observation.borrow_mut().shards[index].acknowledged += count;
+        let view = self.view();
+        for (shard_index, master) in self.masters(&view).into_iter().enumerate() {
+            let Some(master) = master else { continue };
+            let endpoint = self.deployment.endpoint(&master)?;
+            let written = self.write_samples(shard_index, &endpoint).await?;
+            self.observation.borrow_mut().shards[shard_index].acknowledged += written;
         }
         Ok(())
     }
 
-    /// The names of the samples that this master no longer has.
+    /// Returns the names of the samples that this master no longer has.
     pub(super) async fn missing_samples(
         &self,
-        index: usize,
+        shard_index: usize,
         master: &Member,
     ) -> Result<Vec<&'static str>> {
-        let (samples, mut missing) = (self.shards.borrow()[index].samples.clone(), Vec::new());
-        for Sample { name, read, answer } in samples {
-            let is_kept = |reply: &Reply| {
-                if read == TTL { reply.number() > Some(0) } else { reply.answer == answer }
-            };
-            if !self
-                .on_key(index, &self.deployment.endpoint(master)?, name, &[read])
-                .await?
-                .iter()
-                .any(is_kept)
-            {
-                missing.push(name);
+        let samples = self.shards.borrow()[shard_index].samples.clone();
+
+        let mut missing = Vec::new();
+        for sample in samples {
+            let endpoint = self.deployment.endpoint(master)?;
+            let replies = self
+                .send_sample_commands(shard_index, &endpoint, sample.name, &[sample.read])
+                .await?;
+            if !replies.iter().any(|reply| sample.is_confirmed_by(reply)) {
+                missing.push(sample.name);
             }
         }
         Ok(missing)
     }
 
-    /// The databases other than 0 that applications name and that the test may select.
+    /// Returns the databases other than 0 that applications name and that the run may select.
     pub(super) async fn other_databases(&self, endpoint: &Endpoint) -> Result<Vec<u32>> {
-        let named: BTreeSet<u32> = self
-            .plan
-            .usage
-            .connections
-            .iter()
-            .filter_map(|connection| Some(connection.dial.as_ref()?.database))
-            .collect();
+        let connections = self.plan.usage.connections.iter();
+        let named: BTreeSet<u32> =
+            connections.filter_map(|connection| Some(connection.dial.as_ref()?.database)).collect();
+
         let mut databases = Vec::new();
         for database in named.into_iter().filter(|database| *database > 0).take(MAX_DATABASES) {
-            let reply = self
-                .deployment
-                .client
-                .command(endpoint, &["SELECT", &database.to_string()])
-                .await?;
-            databases.extend(matches!(reply.answer, Answer::Value(_)).then_some(database));
+            let number = database.to_string();
+            let reply = self.deployment.client.command(endpoint, &["SELECT", &number]).await?;
+            if matches!(reply.answer, Answer::Value(_)) {
+                databases.push(database);
+            }
         }
         Ok(databases)
     }

@@ -1,9 +1,12 @@
-//! What the steps of a scenario need of a run between faults: waits with the scenario's own limit,
-//! and the roles over time.
+//! The methods of a run that scenario steps use between faults.
+//!
+//! They wait for the deployment, optionally with the scenario's own time limit, and record the
+//! roles of the servers over time.
 
 use super::{Plan, Run, group};
 use crate::{
-    base::wait::Poll,
+    base::wait::{Poll, pause},
+    manifest::roles::ContainerId,
     survival::{
         Result,
         Severity::Error,
@@ -18,7 +21,7 @@ use crate::{
 };
 use std::{sync::Arc, time::Duration};
 
-/// What a wait is for.
+/// The state of the deployment that ends a wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Goal {
     /// All Redis pods are ready and answer.
@@ -30,11 +33,11 @@ pub(crate) enum Goal {
 }
 
 /// Clients that have a master write to it again within this time.
-const NEXT_WRITE: Duration = Duration::from_secs(1);
+const NEXT_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Run {
-    /// Follows a scenario that has scaled the deployment, applied other manifests, or lost its
-    /// client pod.
+    /// Updates the run after a scenario has scaled the deployment, applied other manifests, or lost
+    /// its client pod.
     pub(crate) async fn reload(
         &mut self,
         plan: Option<Plan>,
@@ -42,47 +45,60 @@ impl Run {
     ) -> Result {
         let has_new_servers = plan.is_some();
         if let Some(plan) = plan {
-            let known = std::mem::replace(&mut self.deployment.servers, group::servers(&plan));
-            let name =
-                |id: &crate::manifest::roles::ContainerId| (id.workload.clone(), id.name.clone());
-            self.deployment.servers.retain(|server| {
-                let earlier = known.iter().find(|old| name(&old.role.id) == name(&server.role.id));
-                earlier.inspect(|old| server.access.succeed(&old.access)).is_some()
-            });
-            self.plan = plan;
+            self.switch_to_plan(plan);
         }
         if let Some(client) = client {
             self.deployment.client = client;
         }
         self.expect_pods().await?;
+
         // The first poll of a server finds its login.
-        if has_new_servers { self.poll().await.map(drop) } else { Ok(()) }
+        if has_new_servers {
+            self.poll().await?;
+        }
+        Ok(())
     }
 
+    /// Replaces the plan. Only the servers that the run already had are kept, each with its earlier
+    /// login as a fallback.
+    fn switch_to_plan(&mut self, plan: Plan) {
+        let old_servers = std::mem::take(&mut self.deployment.servers);
+        for server in group::servers(&plan) {
+            let old_server =
+                old_servers.iter().find(|old| is_same_container(&old.role.id, &server.role.id));
+            if let Some(old_server) = old_server {
+                server.access.succeed(&old_server.access);
+                self.deployment.servers.push(server);
+            }
+        }
+        self.plan = plan;
+    }
+
+    /// Whether the problem keeps the deployment from reaching the goal.
     pub(super) fn counts_for(&self, goal: Goal, problem: &Problem) -> bool {
         match goal {
             Goal::Ready => {
-                let is_of_redis = self
-                    .deployment
-                    .servers
-                    .iter()
-                    .any(|server| !server.is_sentinel && problem.is_in(server));
-                problem.kind <= ProblemKind::Protected || problem.kind.is_of_a_pod() && is_of_redis
+                let mut servers = self.deployment.servers.iter();
+                let is_in_redis =
+                    servers.any(|server| !server.is_sentinel && problem.is_in(server));
+                let is_redis_pod_problem = is_in_redis && problem.kind.is_of_a_pod();
+                is_redis_pod_problem
+                    || matches!(problem.kind, ProblemKind::Crash | ProblemKind::Protected)
             }
             Goal::Agreed => problem.kind != ProblemKind::RefusesWrites,
             Goal::Recovered => self.is_new(problem),
         }
     }
 
-    /// Waits for the goal. With a limit the wait lasts that long, unless a container cannot start;
-    /// without one, as long as the manifests allow.
+    /// Waits for the goal. With a limit, the wait lasts up to that long, unless a container cannot
+    /// start. Without a limit, it lasts as long as the timeouts of the manifests allow.
     pub(crate) async fn await_goal(&self, goal: Goal, limit: Option<Duration>) -> Result<Settling> {
-        self.settle(&mut self.progress().within(limit), 0, |problem| self.counts_for(goal, problem))
-            .await
+        let mut progress = self.progress().within(limit);
+        self.settle(&mut progress, 0, |problem| self.counts_for(goal, problem)).await
     }
 
-    /// Waits before the first fault until all servers agree. Problems of the start that have gone
-    /// by then do not count.
+    /// Waits before the first fault until all servers agree. Startup problems that are gone by then
+    /// do not count.
     pub(crate) async fn await_steady_state(&self) -> Result<Settling> {
         let settling = self.await_goal(Goal::Agreed, None).await?;
         if settling.problems.is_empty() {
@@ -91,30 +107,27 @@ impl Run {
         Ok(settling)
     }
 
-    /// Completes the observation after the last step of a scenario. A fault that lasts stays, so no
-    /// recovery from it is awaited.
+    /// Completes the observation after the last step of a scenario. A lasting fault is not healed,
+    /// so the run does not wait for a recovery from it.
     pub(crate) async fn conclude(&self, reads_back: bool) -> Result {
         if reads_back && self.has_lasting_fault() && self.observation.borrow().after.is_none() {
-            let after = self.await_masters(Some(NEXT_WRITE)).await?;
+            let after = self.await_masters(Some(NEXT_WRITE_TIMEOUT)).await?;
             if after.problems.is_empty() {
                 self.observation.borrow_mut().after = Some(after);
                 self.read_back().await?;
             }
         }
-        // An upgrade has waited for its own recovery.
+
+        // An upgrade has already waited for its own recovery.
         if self.has_lasting_fault() || self.observation.borrow().is_upgrade() {
             return self.collect_evidence().await;
         }
-        let has_given_up = self
-            .observation
-            .borrow()
-            .after
-            .as_ref()
-            .is_some_and(|after| !after.problems.is_empty());
-        if self.has_faults() && !has_given_up {
+
+        if self.has_faults() && !self.has_failed_to_recover() {
             let after = self.await_goal(Goal::Recovered, None).await?;
             self.observation.borrow_mut().after = Some(after);
         }
+
         let view = self.poll().await?;
         if view.problems(&self.expected).is_empty() {
             self.sample_services(&view).await?;
@@ -125,58 +138,58 @@ impl Run {
         self.collect_evidence().await
     }
 
-    /// The master of each shard, as it was last seen.
+    /// Whether an earlier wait for recovery ended with problems.
+    fn has_failed_to_recover(&self) -> bool {
+        let observation = self.observation.borrow();
+        observation.after.as_ref().is_some_and(|after| !after.problems.is_empty())
+    }
+
+    /// Returns the last known master of each shard.
     pub(crate) fn shard_masters(&self) -> Vec<Member> {
         self.shards.borrow().iter().map(|shard| shard.master.clone()).collect()
     }
 
-    /// How many Redis, or how many Sentinels, the workloads ask for.
+    /// Returns the number of Sentinel pods that the workloads ask for if `are_sentinels` is set,
+    /// and otherwise the number of Redis pods.
     pub(crate) fn expected_pods(&self, are_sentinels: bool) -> usize {
         let servers = self.deployment.servers.iter().zip(&self.expected.pods);
         servers
             .filter(|(server, _)| server.is_sentinel == are_sentinels)
-            .map(|(_, (_, _, pods))| pods)
+            .map(|(_, (_, _, pod_count))| pod_count)
             .sum()
     }
 
-    /// `1 of 3 ready`.
+    /// Describes how many Redis pods are ready, for example `1 of 3 ready`.
     pub(crate) fn readiness(&self) -> String {
         let ready =
             self.view().redis().filter(|(member, _)| member.ready && !member.terminating).count();
         format!("{ready} of {} ready", self.expected_pods(false))
     }
 
-    /// Records how a wait ended, and returns the symptoms for the rules. What a lasting fault holds
-    /// down is none.
+    /// Records how a wait ended, and returns the symptoms for the rules. A server that is down
+    /// because of a lasting fault is not a symptom.
     pub(crate) fn record_problems(&self, mut settling: Settling) -> Vec<Symptom> {
-        let view = &settling.view;
-        let mut problems = view.problems(&self.expected);
-        problems.extend(
-            settling
-                .problems
-                .iter()
-                .filter(|problem| problem.kind == ProblemKind::ClientsFail)
-                .cloned(),
-        );
+        let mut problems = settling.view.problems(&self.expected);
+        let client_problems =
+            settling.problems.iter().filter(|problem| problem.kind == ProblemKind::ClientsFail);
+        problems.extend(client_problems.cloned());
+
         let mut symptoms = Vec::new();
         if self.has_lasting_fault() {
-            problems.retain(|problem| {
-                matches!(
-                    problem.kind,
-                    ProblemKind::Crash | ProblemKind::Unschedulable | ProblemKind::ClientsFail
-                )
-            });
+            problems.retain(counts_during_lasting_fault);
             if settling.problems.iter().any(|problem| problem.kind == ProblemKind::NoMaster) {
                 symptoms.extend(self.record_failed_election());
             }
         }
-        let kind =
-            if self.has_faults() { SymptomKind::NotRecovered } else { SymptomKind::Unhealthy };
-        symptoms.extend(problems.iter().map(|problem| Symptom {
-            kind: kind(problem.clone()),
-            severity: Error,
-            text: problem.text.clone(),
-        }));
+        for problem in &problems {
+            let kind = if self.has_faults() {
+                SymptomKind::NotRecovered(problem.clone())
+            } else {
+                SymptomKind::Unhealthy(problem.clone())
+            };
+            symptoms.push(Symptom { kind, severity: Error, text: problem.text.clone() });
+        }
+
         settling.problems = problems;
         if self.has_faults() {
             self.observation.borrow_mut().after = Some(settling);
@@ -186,147 +199,169 @@ impl Run {
         symptoms
     }
 
-    /// Records that no replica took over after the last fault. `None` if there was no replica, or
-    /// the old master is back.
+    /// Records that no replica took over after the last fault, and returns the symptom. Returns
+    /// `None` if there was no replica, or if the old master is back.
     pub(crate) fn record_failed_election(&self) -> Option<Symptom> {
-        let (view, fault) = (self.view(), self.observation.borrow().faults.len().checked_sub(1)?);
-        self.observation.borrow().before.view.replicas().next()?;
-        view.masters()
-            .all(|(master, _)| self.is_held(master) || view.topology() == Topology::Cluster)
-            .then_some(())?;
+        let view = self.view();
+        let last_fault = self.observation.borrow().faults.len().checked_sub(1)?;
+        let had_replica = self.observation.borrow().before.view.replicas().next().is_some();
+        if !had_replica {
+            return None;
+        }
+
+        // A cluster still has the masters of its other shards.
+        let has_master = view.masters().any(|(master, _)| !self.is_held(master));
+        if has_master && view.topology() != Topology::Cluster {
+            return None;
+        }
+
         self.update_fault(|fault| fault.election = Some(Election { promoted: None, view }));
         Some(Symptom {
-            kind: SymptomKind::NotPromoted { fault },
+            kind: SymptomKind::NotPromoted { fault: last_fault },
             severity: Error,
             text: "no replica was promoted".into(),
         })
     }
 
-    /// Whether this master accepts writes, and no fault holds it.
+    /// Whether this master accepts writes and is not under a lasting fault.
     pub(super) fn serves(&self, master: &Member) -> bool {
         !self.is_held(master) && master.redis().is_some_and(|redis| redis.refuses.is_none())
     }
 
-    /// How long ago a poll first saw the master of the first shard as master.
+    /// Returns the time since a poll first saw the master of the first shard in that role.
     pub(crate) fn promoted_ago(&self) -> Duration {
-        let (observation, master) = (self.observation.borrow(), self.master());
+        let observation = self.observation.borrow();
+        let master = self.master();
         let is_master = |view: &&View| view.masters().any(|(member, _)| member.uid == master.uid);
-        let first = observation.views.iter().rev().take_while(is_master).last();
-        Duration::from_millis(first.map_or(0, |view| self.deployment.now_ms() - view.at_ms))
+        let first_view = observation.views.iter().rev().take_while(is_master).last();
+        Duration::from_millis(first_view.map_or(0, |view| self.deployment.now_ms() - view.at_ms))
     }
 
-    /// Whether a Sentinel was in TILT mode since the first fault. It then takes part in no
-    /// failover.
+    /// Whether a Sentinel has been in TILT mode since the first fault. In that mode it takes no
+    /// part in a failover.
     pub(crate) fn saw_tilt(&self) -> bool {
-        self.observation
-            .borrow()
-            .views
-            .iter()
-            .flat_map(View::sentinels)
-            .any(|(_, sentinel)| sentinel.tilt)
+        let observation = self.observation.borrow();
+        observation.views.iter().flat_map(View::sentinels).any(|(_, sentinel)| sentinel.tilt)
     }
 
-    /// Waits until each shard has a master that no fault holds, and the clients write to it.
-    /// Returns what is missing after the limit.
+    /// Waits until each shard has a master that is not under a fault, and the clients write to it.
+    /// If the time runs out, the result holds the remaining problem.
     pub(crate) async fn await_masters(&self, limit: Option<Duration>) -> Result<Settling> {
         let began = self.deployment.now_ms();
-        let until = Progress::since(&self.view(), began).within(limit).limit_ms;
+        let limit_ms = Progress::since(&self.view(), began).within(limit).limit_ms;
+
         self.watch(async |view| {
-            let until =
-                until.unwrap_or(began + self.timeouts.election(view) + self.timeouts.start());
-            let serves = |master: &Member| self.serves(master);
-            let problem =
-                if self.masters(view).iter().all(|master| master.as_ref().is_some_and(serves)) {
-                    self.client_problem(view, began)
-                } else {
-                    Some(Problem::of(
-                        ProblemKind::NoMaster,
-                        &Member::default(),
-                        format!("no master has taken over: {view}"),
-                    ))
-                };
-            Ok(match problem {
-                Some(_) if view.at_ms < until => {
-                    self.awaiting("a master that clients write to", until)
-                }
-                problem => Poll::Ready(Settling {
-                    view: view.clone(),
-                    problems: Vec::from_iter(problem),
-                    waited_ms: view.at_ms - began,
-                }),
-            })
+            let default_limit_ms = began + self.timeouts.election(view) + self.timeouts.start();
+            let until = limit_ms.unwrap_or(default_limit_ms);
+            let problem = self.master_or_client_problem(view, began);
+            if problem.is_some() && view.at_ms < until {
+                return Ok(self.awaiting("a master that clients write to", until));
+            }
+
+            Ok(Poll::Ready(Settling {
+                view: view.clone(),
+                problems: Vec::from_iter(problem),
+                waited_ms: view.at_ms - began,
+            }))
         })
         .await
     }
 
-    /// Waits for sidecars that crashed at their start: many wait for Redis that way. Returns when
-    /// each runs or crash-loops.
+    /// Returns a problem if a shard has no writable master, or if the clients cannot write.
+    fn master_or_client_problem(&self, view: &View, since_ms: u64) -> Option<Problem> {
+        if self.all_masters_serve(&self.masters(view)) {
+            return self.client_problem(view, since_ms);
+        }
+        let text = format!("no master has taken over: {view}");
+        Some(Problem::of(ProblemKind::NoMaster, &Member::default(), text))
+    }
+
+    /// Whether each shard has a master that accepts writes and is not under a lasting fault.
+    pub(super) fn all_masters_serve(&self, masters: &[Option<Member>]) -> bool {
+        masters.iter().all(|master| master.as_ref().is_some_and(|master| self.serves(master)))
+    }
+
+    /// Waits for sidecars that crashed at their start, as many do until Redis is up. Returns when
+    /// each of them runs or crash-loops.
     pub(crate) async fn await_sidecars(&self) -> Result {
         let until = self.deployment.now_ms() + self.timeouts.start();
         self.watch(async |view| {
-            let may_start = |member: &Member| {
-                let is_left_out = |name| {
-                    self.deployment
-                        .server(member)
-                        .is_ok_and(|server| server.left_out.contains(name))
-                };
-                (member.is_unready_after_restart()
-                    || member.blocked_sidecar.as_ref().is_some_and(|name| !is_left_out(name)))
-                    && permanent_obstacle(&self.deployment.pod(member).json, "", RESTARTS).is_none()
-            };
-            let is_waiting = view.at_ms < until && view.members.iter().any(may_start);
-            Ok(if is_waiting {
-                self.awaiting("a sidecar to start", until)
-            } else {
-                Poll::Ready(())
-            })
+            let mut members = view.members.iter();
+            if view.at_ms < until && members.any(|member| self.has_starting_sidecar(member)) {
+                return Ok(self.awaiting("a sidecar to start", until));
+            }
+            Ok(Poll::Ready(()))
         })
         .await
+    }
+
+    /// Whether the member's pod has a sidecar that is down and may still start.
+    fn has_starting_sidecar(&self, member: &Member) -> bool {
+        let is_left_out = |name: &String| {
+            self.deployment.server(member).is_ok_and(|server| server.left_out.contains(name))
+        };
+        let is_blocked = member.blocked_sidecar.as_ref().is_some_and(|name| !is_left_out(name));
+        if !is_blocked && !member.is_unready_after_restart() {
+            return false;
+        }
+        permanent_obstacle(&self.deployment.pod(member).json, "", RESTARTS).is_none()
     }
 
     /// Keeps polling for this long.
     pub(crate) async fn pass(&self, time: Duration) -> Result {
         self.during(async {
-            crate::base::wait::pause(time).await;
+            pause(time).await;
             Result::Ok(())
         })
         .await
     }
 
-    /// From now on, the client pod asks each server of a Sentinel set for its role twenty times a
-    /// second.
+    /// Starts to record roles: the client pod asks each server for its role twenty times a second.
+    /// This happens at most once per run, and only for a deployment with Sentinels.
     pub(super) async fn observe(&self, view: &View) -> Result {
-        if view.topology() != Topology::Sentinel
-            || self.observing.borrow().is_some()
-            || self.observed.borrow().is_some()
-        {
+        let was_started = self.observing.borrow().is_some() || self.observed.borrow().is_some();
+        if view.topology() != Topology::Sentinel || was_started {
             return Ok(());
         }
+
         let mut servers = Vec::new();
         for member in view.members.iter().filter(|member| member.answers()) {
-            let name = if member.is_sentinel {
-                format!("Sentinel of {}", member.pod)
-            } else {
-                member.pod.clone()
-            };
-            let sentinel_of =
-                self.shards.borrow()[0].monitor.clone().filter(|_| member.is_sentinel);
-            servers.push(Observable {
-                name,
+            let mut server = Observable {
+                name: member.pod.clone(),
                 endpoint: self.deployment.endpoint(member)?,
                 host: self.deployment.host(member),
-                sentinel_of,
-            });
+                sentinel_of: None,
+            };
+            if member.is_sentinel {
+                server.name = format!("Sentinel of {}", member.pod);
+                server.sentinel_of = self.shards.borrow()[0].monitor.clone();
+            }
+            servers.push(server);
         }
-        self.observing.replace(Some(self.deployment.client.observe(servers).await?));
+
+        let observing = self.deployment.client.observe(servers).await?;
+        self.observing.replace(Some(observing));
         Ok(())
     }
 
-    /// Ends that, and returns the roles since the first fault. `None` if they were not recorded.
+    /// Stops recording roles, and returns the roles since the first fault. Returns `None` if they
+    /// were not recorded.
     pub(crate) async fn stop_observing(&self) -> Result<Option<traffic::Observation>> {
         if let Some(observing) = self.observing.take() {
             self.observed.replace(Some(observing.stop().await?));
         }
         Ok(self.observed.borrow().clone())
     }
+}
+
+fn is_same_container(left: &ContainerId, right: &ContainerId) -> bool {
+    left.workload == right.workload && left.name == right.name
+}
+
+/// Whether the problem is a symptom even while a fault lasts.
+fn counts_during_lasting_fault(problem: &Problem) -> bool {
+    matches!(
+        problem.kind,
+        ProblemKind::Crash | ProblemKind::Unschedulable | ProblemKind::ClientsFail
+    )
 }

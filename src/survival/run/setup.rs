@@ -1,4 +1,7 @@
-//! Finds the Jobs and services that form a Redis Cluster, and reads how their attempts have ended.
+//! Finds the set-up workloads of a Redis Cluster, and reads how their attempts have ended.
+//!
+//! A set-up workload is a Job or Compose service that forms the cluster, for example with
+//! `redis-cli --cluster create`.
 
 use super::logs;
 use crate::{
@@ -11,75 +14,83 @@ use crate::{
 };
 use serde_json::Value;
 
-fn is_about_forming(text: &str) -> bool {
+/// A script or variable that contains one of these, in any letter case, forms a cluster.
+const CLUSTER_CREATION_MARKERS: [&str; 4] =
+    ["--cluster create", "redis-trib", "addslots", "_cluster_creator"];
+
+fn mentions_cluster_creation(text: &str) -> bool {
     let text = text.to_lowercase();
-    ["--cluster create", "redis-trib", "addslots", "_cluster_creator"]
-        .iter()
-        .any(|words| text.contains(words))
+    CLUSTER_CREATION_MARKERS.iter().any(|marker| text.contains(marker))
 }
 
 /// Whether a script or variable of this object forms a cluster.
 fn forms_cluster(object: &Object) -> bool {
     let mut texts = Vec::new();
     json::every_text(&object.json, &mut texts);
-    is_about_forming(&texts.join(" "))
+    mentions_cluster_creation(&texts.join(" "))
 }
 
-/// The workloads without a server that form a cluster.
+fn is_setup_command(command: &Command) -> bool {
+    !command.is_followed && mentions_cluster_creation(&command.words.join(" "))
+}
+
+/// Returns the workloads that form a cluster and run no server themselves.
 pub(super) fn workloads<'s>(set: &'s ManifestSet, roles: &Roles) -> Vec<&'s Object> {
     let index = Index::of(set);
-    let mut found = Vec::new();
+    let mut setups = Vec::new();
     for workload in set.workloads() {
         let object = workload.object;
         let is_setup = match object.kind() {
             "Job" if forms_cluster(object) => true,
             "CronJob" => false,
             _ if roles.servers().any(|server| server.id.workload == object.key()) => false,
-            _ => index
-                .commands(&workload)
-                .iter()
-                .any(|command| !command.is_followed && is_about_forming(&command.words.join(" "))),
+            _ => index.commands(&workload).iter().any(is_setup_command),
         };
         if is_setup {
-            found.push(object);
+            setups.push(object);
         }
     }
 
-    // A Job may call a script in a way that the reader cannot follow.
-    if found.is_empty() && set.of_kind("ConfigMap").any(forms_cluster) {
-        found.extend(set.of_kind("Job"));
+    // A Job may call a script in a way that the script parser cannot follow.
+    if setups.is_empty() && set.of_kind("ConfigMap").any(forms_cluster) {
+        setups.extend(set.of_kind("Job"));
     }
-    found
+    setups
 }
 
-/// Whether the start of any pod may form the cluster. A script that no workload mentions is for an
-/// administrator.
+/// Whether the start of any pod may form the cluster. A script that no workload mentions does not
+/// count: it is for an administrator.
 pub(super) fn may_be_in_pods(set: &ManifestSet) -> bool {
-    let workloads: String =
+    let workloads_json: String =
         set.workloads().map(|workload| workload.object.json.to_string()).collect();
-    let is_used = |object: &&Object| {
-        Workload::of(object).is_some()
-            || json::map(&object.json, "/data")
-                .keys()
-                .any(|file| file.ends_with(".sh") && workloads.contains(file))
-    };
-    set.objects.iter().filter(is_used).any(forms_cluster)
+    set.objects
+        .iter()
+        .filter(|object| Workload::of(object).is_some() || has_used_script(object, &workloads_json))
+        .any(forms_cluster)
 }
 
-/// The workload with a server in whose pods a script or a hook creates the cluster.
+/// Whether the object holds a shell script whose file name appears in the workloads.
+fn has_used_script(object: &Object, workloads_json: &str) -> bool {
+    json::map(&object.json, "/data")
+        .keys()
+        .any(|file| file.ends_with(".sh") && workloads_json.contains(file))
+}
+
+/// Returns the workload whose pods run a cluster node and also create the cluster, in a script or
+/// a hook.
 pub(super) fn in_server_pods<'s>(set: &'s ManifestSet, roles: &Roles) -> Option<&'s Object> {
     let index = Index::of(set);
     for workload in set.workloads() {
-        let has_node = roles
+        let runs_cluster_node = roles
             .redis
             .iter()
             .any(|redis| redis.is_cluster() && redis.server.id.workload == workload.object.key());
-        if has_node
-            && index
-                .commands(&workload)
-                .iter()
-                .any(|command| command.is_redis_cli() && command.creates_cluster())
-        {
+        if !runs_cluster_node {
+            continue;
+        }
+
+        let commands = index.commands(&workload);
+        if commands.iter().any(|command| command.is_redis_cli() && command.creates_cluster()) {
             return Some(workload.object);
         }
     }
@@ -95,7 +106,7 @@ pub(super) fn asks_for_masters_only(set: &ManifestSet) -> bool {
         && !commands.iter().any(Command::adds_replicas)
 }
 
-/// A set-up that did not form the cluster.
+/// A set-up workload that did not form the cluster.
 #[derive(Clone, Debug)]
 pub(super) struct FailedSetup {
     pub(super) name: String,
@@ -104,21 +115,30 @@ pub(super) struct FailedSetup {
     pub(super) exit_code: Option<i32>,
 }
 
-/// The runs of a set-up so far, in all its pods.
+/// The attempts of a set-up workload so far. Each run of its container, in any of its pods, is one
+/// attempt.
 #[derive(Debug, Default)]
 pub(super) struct Attempts {
     pub(super) begun: u64,
     pub(super) ended: u64,
-    /// No further one begins.
+    /// Whether no further attempt will begin.
     pub(super) is_over: bool,
+    /// The exit code of the last attempt that ended.
     exit_code: Option<i32>,
-    /// The container of the last one that ended, or else of any, and whether it has restarted
-    /// since.
-    log: Option<(ContainerRef, bool)>,
+    /// The log of the last attempt that ended. If none has ended, that of a running attempt.
+    log: Option<AttemptLog>,
+}
+
+/// Where the log of one attempt can be read.
+#[derive(Debug)]
+struct AttemptLog {
+    container: ContainerRef,
+    /// Whether the container has restarted since, so that the attempt is in its previous log.
+    is_previous: bool,
 }
 
 impl Attempts {
-    /// `None` if the set-up was not started.
+    /// Reads the attempts from the target. Returns `None` if the workload was not started.
     pub(super) async fn of(target: &dyn Target, setup: &Object) -> Result<Option<Self>> {
         let key = setup.key();
         let Some(live) = target.get(&key).await? else { return Ok(None) };
@@ -132,54 +152,57 @@ impl Attempts {
         Ok(Some(Self::count(&live, &pods)))
     }
 
+    /// Counts the attempts in the pods of the `live` workload. The oldest pod comes first.
     fn count(live: &Value, pods: &[Value]) -> Self {
         let has_job_ended = json::holds(live, "Complete") || json::holds(live, "Failed");
         let has_pod_ended = matches!(json::text(live, "/status/phase"), "Succeeded" | "Failed");
         let mut attempts = Self { is_over: has_job_ended || has_pod_ended, ..Self::default() };
 
         for pod in pods {
-            let Some(status) =
-                ContainerStatus::all(pod).find(|status| status.kind == ContainerKind::Main)
-            else {
-                continue;
-            };
-            let exit = status.exit().or(status.last_exit);
-            if exit.is_none() && !status.is_running() {
-                continue;
-            }
-            attempts.is_over |= status.is_left_stopped();
-            attempts.begun += status.restarts + 1;
-            attempts.ended += status.restarts + u64::from(!status.is_running());
-
-            if exit.is_some() || attempts.log.is_none() {
-                let container = ContainerRef {
-                    namespace: json::text(pod, "/metadata/namespace").to_owned(),
-                    pod: json::text(pod, "/metadata/name").to_owned(),
-                    container: status.name.to_owned(),
-                };
-                attempts.exit_code = exit.map(|exit| exit.code);
-                attempts.log = Some((container, status.is_running() && exit.is_some()));
-            }
+            attempts.add_pod(pod);
         }
         attempts
     }
 
-    /// Whether its owner's platform tries again, and the last attempt may only have waited for
-    /// something.
+    fn add_pod(&mut self, pod: &Value) {
+        let main = ContainerStatus::all(pod).find(|status| status.kind == ContainerKind::Main);
+        let Some(status) = main else { return };
+        let exit = status.exit().or(status.last_exit);
+        let has_started = exit.is_some() || status.is_running();
+        if !has_started {
+            return;
+        }
+
+        self.is_over |= status.is_left_stopped();
+        self.begun += status.restarts + 1;
+        self.ended += status.restarts + u64::from(!status.is_running());
+
+        if exit.is_some() || self.log.is_none() {
+            let container = ContainerRef {
+                namespace: json::text(pod, "/metadata/namespace").to_owned(),
+                pod: json::text(pod, "/metadata/name").to_owned(),
+                container: status.name.to_owned(),
+            };
+            let is_previous = status.is_running() && exit.is_some();
+            self.exit_code = exit.map(|exit| exit.code);
+            self.log = Some(AttemptLog { container, is_previous });
+        }
+    }
+
+    /// Whether the restart policy leads to another attempt, and the last attempt may have failed
+    /// only because it ran too early.
     pub(super) async fn may_still_succeed(&self, target: &dyn Target, setup: &Object) -> bool {
         if !setup.restart().follows(self.exit_code.unwrap_or(1)) {
             return false;
         }
-        self.failure(target, setup)
-            .await
-            .log
-            .last_error()
-            .is_none_or(|error| error.contains("Could not connect"))
+        let failure = self.failure(target, setup).await;
+        failure.log.last_error().is_none_or(|error| error.contains("Could not connect"))
     }
 
+    /// Reads the log of the last attempt, and returns it with the exit code.
     pub(super) async fn failure(&self, target: &dyn Target, setup: &Object) -> FailedSetup {
         let log = match &self.log {
-            Some((container, is_previous)) => logs::read(target, container, *is_previous).await,
+            Some(log) => logs::read(target, &log.container, log.is_previous).await,
             None => Log::default(),
         };
         FailedSetup { name: setup.name().to_owned(), log, exit_code: self.exit_code }

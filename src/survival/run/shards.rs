@@ -1,7 +1,9 @@
-//! The data of each master: its settings and files, the writes before the event, and what is left
-//! afterwards.
+//! Finds the shards of a deployment, writes test data to them, and reads the data back.
+//!
+//! A shard is one master with its replicas. For each shard, the run records the settings and data
+//! files of the master, the writes before the event, and how many of them are left afterwards.
 
-use super::{Run, samples::Sample, writer::Writer};
+use super::{Run, operator, samples::Sample, writer::Writer};
 use crate::{
     base::{
         redact::names::{CREDENTIALS, holds},
@@ -13,28 +15,35 @@ use crate::{
         observation::{ReadBack, Shard},
         persistence::Persistence,
         replies,
-        traffic::{Comparison, Fate, Kind, Ledger, Limits, Place, Workload, Write, slot_of},
-        view::{Member, Problem, ProblemKind, View},
+        traffic::{
+            Comparison, Endpoint, Fate, Kind, Ledger, Limits, Place, Workload, Write, slot_of,
+        },
+        view::{Member, Problem, ProblemKind, Redis, View},
     },
 };
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The writes that each master acknowledges before the event.
+/// The number of writes that each master acknowledges before the event.
 pub(crate) const WRITES: u64 = 300;
 /// The settings that decide how long a run waits and what loss it allows.
-const TIMING: [&str; 5] = [
+const TIMING_SETTINGS: [&str; 5] = [
     "appendfsync",
     "cluster-node-timeout",
     "min-replicas-max-lag",
     "min-replicas-to-write",
     "repl-timeout",
 ];
+const DEFAULT_CLUSTER_NODE_TIMEOUT_MS: u64 = 15_000;
+const DEFAULT_REPL_TIMEOUT_SECONDS: u64 = 60;
+/// The number of hash tags that are tried to find a key in the slots of a master.
+const MAX_HASH_TAGS: u32 = 1_000_000;
+const MAX_LISTED_FILES: usize = 100;
 
-/// What clients write.
+/// The type and the keys of the data that clients write.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Data {
     pub(crate) kind: Kind,
-    /// Databases, each with the start of its keys. Without any, the run chooses keys in database 0.
+    /// Pairs of database and key prefix. If there are none, the run chooses keys in database 0.
     pub(crate) keys: &'static [(u32, &'static str)],
 }
 
@@ -42,10 +51,11 @@ impl Data {
     pub(crate) const KEYS: Self = Self { kind: Kind::Strings, keys: &[] };
     pub(crate) const MIXED: Self = Self { kind: Kind::Mixed, keys: &[] };
 
-    /// `infix` keeps the keys of several clients apart.
+    /// Returns a workload that writes this data to the shard. `infix` keeps the keys of several
+    /// clients apart.
     pub(super) fn workload(self, shard: &LiveShard, infix: &str) -> Workload {
-        let prefix =
-            if shard.is_restricted || self.keys.is_empty() { shard.prefix.as_str() } else { "" };
+        let needs_shard_prefix = shard.is_restricted || self.keys.is_empty();
+        let prefix = if needs_shard_prefix { shard.prefix.as_str() } else { "" };
         let keys = if self.keys.is_empty() { &[(0, "")] } else { self.keys };
         let places = keys
             .iter()
@@ -55,162 +65,180 @@ impl Data {
     }
 }
 
+/// The state of one shard while the run lasts.
 pub(super) struct LiveShard {
-    /// Its master when one was last seen.
+    /// The last known master.
     pub(super) master: Member,
-    /// The name under which Sentinels monitor it.
+    /// The name under which Sentinels monitor the shard.
     pub(super) monitor: Option<String>,
-    /// In a cluster, the slot of all its keys.
+    /// In a cluster, the slot of all keys that the run writes to the shard.
     pub(super) slot: Option<u16>,
-    /// The start of all its keys.
+    /// The prefix of all keys that the run writes to the shard.
     pub(super) prefix: String,
-    /// An ACL or the slots of a cluster allow no other keys.
+    /// Whether an ACL or the slots of a cluster allow only keys with that prefix.
     pub(super) is_restricted: bool,
+    /// The writes made before the event.
     pub(super) before: Ledger,
-    /// The writes of the clients that have stopped.
+    /// The writes made during the event, by the clients that have stopped.
     pub(super) during: Ledger,
-    /// When those of them were acknowledged that the last read-back missed.
+    /// The acknowledgement times of the writes in `during` that the last read-back did not find.
     pub(super) lost: BTreeSet<u64>,
     pub(super) samples: Vec<Sample>,
     pub(super) writer: Writer,
 }
 
 impl Run {
-    /// Makes a shard of each ready and writable master.
+    /// Adds a shard for each ready and writable master.
     pub(super) async fn find_shards(&mut self, view: &View) -> Result {
         let mut masters: Vec<_> = view
             .masters()
             .filter(|(member, redis)| member.ready && redis.refuses.is_none())
             .collect();
-        // Faults of the master hit the first shard, so that is one of the Redis under test.
-        let own = &self.deployment.servers[0];
-        masters.sort_by_key(|(master, _)| {
-            !own.runs(master) && !view.replicas_of(master).any(|(replica, _)| own.runs(replica))
-        });
+        // Faults of the master hit the first shard, so a shard of the Redis under test comes first.
+        masters.sort_by_key(|(master, _)| !self.is_shard_under_test(view, master));
 
         for (master, redis) in masters {
-            let allowed = self.deployment.server(master)?.access.key_prefix();
-            let mut prefix = format!("{allowed}redis-conformance:");
-            let mut slot = None;
-            if !redis.cluster.is_empty() {
-                let tagged = (0..1_000_000)
-                    .map(|tag| format!("{prefix}{{{tag}}}:"))
-                    .find(|key| redis.owns(slot_of(key)));
-                prefix = tagged.ok_or_else(|| {
-                    Error::Untested(format!("the ACL allows no key in the slots of {}", master.pod))
-                })?;
-                slot = Some(slot_of(&prefix));
-            }
-            let shard = self.describe(master).await?;
-            let number = |name: &str, default| {
-                shard.config.get(name).and_then(|value| value.parse().ok()).unwrap_or(default)
+            let live_shard = self.new_live_shard(view, master, redis)?;
+            let shard = self.describe_shard(master).await?;
+
+            self.timeouts.detection = if live_shard.slot.is_some() {
+                numeric_setting(&shard, "cluster-node-timeout")
+                    .unwrap_or(DEFAULT_CLUSTER_NODE_TIMEOUT_MS)
+            } else {
+                self.master_down_after_ms(view)
             };
-            let of_operator = self
-                .plan
-                .resource()
-                .and(view.replicas().next())
-                .map_or(0, |_| super::operator::DETECTION_MS);
-            let down_after = view
-                .monitors()
-                .map(|(_, monitor)| monitor.down_after_ms)
-                .max()
-                .unwrap_or(of_operator);
-            let detection =
-                if slot.is_some() { number("cluster-node-timeout", 15_000) } else { down_after };
-            (self.timeouts.detection, self.timeouts.replication) =
-                (detection, number("repl-timeout", 60) * 1000);
-            let monitor = view
-                .monitors()
-                .find(|(_, monitor)| monitor.names(master))
-                .map(|(_, monitor)| monitor.name.clone());
-            let (master, is_restricted) = (master.clone(), slot.is_some() || !allowed.is_empty());
-            let (before, during, samples, writer) = Default::default();
-            self.shards.get_mut().push(LiveShard {
-                master,
-                monitor,
-                slot,
-                prefix,
-                is_restricted,
-                before,
-                during,
-                lost: BTreeSet::new(),
-                samples,
-                writer,
-            });
+            let repl_timeout = numeric_setting(&shard, "repl-timeout");
+            self.timeouts.replication = repl_timeout.unwrap_or(DEFAULT_REPL_TIMEOUT_SECONDS) * 1000;
+
+            self.shards.get_mut().push(live_shard);
             self.observation.get_mut().shards.push(shard);
         }
         Ok(())
     }
 
-    /// A setting as the manifests have it, for a Redis that does not offer `CONFIG`.
-    fn declared(&self, member: &Member, name: &str) -> Option<String> {
+    /// Whether the master or one of its replicas is a pod of the Redis under test.
+    fn is_shard_under_test(&self, view: &View, master: &Member) -> bool {
+        let tested = &self.deployment.servers[0];
+        tested.runs(master) || view.replicas_of(master).any(|(replica, _)| tested.runs(replica))
+    }
+
+    /// Returns the shard of this master, with a key prefix that its ACL and its slots allow.
+    fn new_live_shard(&self, view: &View, master: &Member, redis: &Redis) -> Result<LiveShard> {
+        let acl_prefix = self.deployment.server(master)?.access.key_prefix();
+        let mut prefix = format!("{acl_prefix}redis-conformance:");
+        let mut slot = None;
+        if !redis.cluster.is_empty() {
+            prefix = with_owned_hash_tag(&prefix, redis).ok_or_else(|| {
+                Error::Untested(format!("the ACL allows no key in the slots of {}", master.pod))
+            })?;
+            slot = Some(slot_of(&prefix));
+        }
+
+        let monitor = view
+            .monitors()
+            .find(|(_, monitor)| monitor.names(master))
+            .map(|(_, monitor)| monitor.name.clone());
+        Ok(LiveShard {
+            master: master.clone(),
+            monitor,
+            slot,
+            prefix,
+            is_restricted: slot.is_some() || !acl_prefix.is_empty(),
+            before: Ledger::default(),
+            during: Ledger::default(),
+            lost: BTreeSet::new(),
+            samples: Vec::new(),
+            writer: Writer::default(),
+        })
+    }
+
+    /// Returns how long Sentinels or an operator take to notice that a master is down, or 0 if
+    /// nothing would replace the master.
+    fn master_down_after_ms(&self, view: &View) -> u64 {
+        let longest = view.monitors().map(|(_, monitor)| monitor.down_after_ms).max();
+        if let Some(down_after_ms) = longest {
+            return down_after_ms;
+        }
+
+        let has_operator = self.plan.resource().is_some();
+        let has_replica = view.replicas().next().is_some();
+        if has_operator && has_replica { operator::DETECTION_MS } else { 0 }
+    }
+
+    /// Returns a setting as the manifests declare it, for a Redis that does not offer `CONFIG`.
+    fn declared_setting(&self, member: &Member, name: &str) -> Option<String> {
         let id = &self.deployment.server(member).ok()?.role.id;
         let redis = self.plan.roles.redis.iter().find(|redis| redis.server.id == *id)?;
+        let config = &redis.server.config;
         match name {
             "dir" => Some(redis.data.dir.clone()),
-            "save" => redis
-                .server
-                .config
-                .saves()
-                .first()
-                .map(|(seconds, changes)| format!("{seconds} {changes}")),
-            _ => redis.server.config.value(name).map(str::to_lowercase),
+            "save" => {
+                config.saves().first().map(|(seconds, changes)| format!("{seconds} {changes}"))
+            }
+            _ => config.value(name).map(str::to_lowercase),
         }
     }
 
-    async fn describe(&self, master: &Member) -> Result<Shard> {
-        let (client, endpoint) = (&self.deployment.client, self.deployment.endpoint(master)?);
-        let mut config: BTreeMap<String, String> = replies::pairs(replies::items(
-            &client.command(&endpoint, &["CONFIG", "GET", "*"]).await?,
-        ));
-        for (_, value) in
-            config.iter_mut().filter(|(name, value)| holds(name, CREDENTIALS) && !value.is_empty())
-        {
-            self.plan.redactor.secret(value.as_bytes());
-            *value = "set".into();
-        }
-        if config.is_empty() {
-            config.extend(
-                TIMING
-                    .iter()
-                    .filter_map(|name| Some(((*name).to_owned(), self.declared(master, name)?))),
-            );
-        }
-        let setting = |name: &str| {
-            config.get(name).cloned().or_else(|| self.declared(master, name)).unwrap_or_default()
+    /// Reads the settings, the persistence and the version of a master.
+    async fn describe_shard(&self, master: &Member) -> Result<Shard> {
+        let endpoint = self.deployment.endpoint(master)?;
+        let config = self.read_redacted_config(master, &endpoint).await?;
+
+        let setting = |name: &str| match config.get(name) {
+            Some(value) => value.clone(),
+            None => self.declared_setting(master, name).unwrap_or_default(),
         };
         let pod = self.deployment.pod(master).typed.spec.clone().unwrap_or_default();
         let mut persistence = Persistence::of(&pod, &master.container, setting);
         if let Some(claim) = persistence.claim().map(str::to_owned) {
             persistence.host_volume = Box::pin(self.host_volume(master, claim)).await?;
         }
-        let info = client.command(&endpoint, &["INFO", "server"]).await?.text();
-        let field = |name| replies::field(info.as_ref()?, name).map(str::to_owned);
-        let version = field("valkey_version").map(|version| format!("Valkey {version}"));
-        let version =
-            version.or_else(|| field("redis_version").map(|version| format!("Redis {version}")));
+
+        let reply = self.deployment.client.command(&endpoint, &["INFO", "server"]).await?;
+        let info = reply.text().unwrap_or_default();
         Ok(Shard {
             pod: master.pod.clone(),
             persistence,
             config,
-            config_file: field("config_file"),
-            version,
+            config_file: replies::field(&info, "config_file").map(str::to_owned),
+            version: product_and_version(&info),
             ..Shard::default()
         })
     }
 
-    /// The volume that a claim of the member has bound, if the manifests make it a hostPath without
-    /// node affinity.
+    /// Returns the result of `CONFIG GET *` without credentials. If `CONFIG` is not available,
+    /// returns the timing settings of the manifests.
+    async fn read_redacted_config(
+        &self,
+        master: &Member,
+        endpoint: &Endpoint,
+    ) -> Result<BTreeMap<String, String>> {
+        let reply = self.deployment.client.command(endpoint, &["CONFIG", "GET", "*"]).await?;
+        let mut config = replies::pairs(replies::items(&reply));
+        for (name, value) in &mut config {
+            if holds(name, CREDENTIALS) && !value.is_empty() {
+                self.plan.redactor.secret(value.as_bytes());
+                *value = "set".into();
+            }
+        }
+
+        if config.is_empty() {
+            for name in TIMING_SETTINGS {
+                if let Some(value) = self.declared_setting(master, name) {
+                    config.insert(name.to_owned(), value);
+                }
+            }
+        }
+        Ok(config)
+    }
+
+    /// Returns the name of the volume that is bound to the member's claim, if the manifests declare
+    /// that volume as a hostPath without node affinity.
     async fn host_volume(&self, member: &Member, claim: String) -> Result<Option<String>> {
-        let volumes: Vec<&str> = self
-            .plan
-            .set
-            .objects
-            .iter()
-            .filter(|object| object.is_unpinned_host_path())
-            .map(Object::name)
-            .collect();
-        if volumes.is_empty() {
+        let objects = self.plan.set.objects.iter();
+        let host_volumes: Vec<&str> =
+            objects.filter(|object| object.is_unpinned_host_path()).map(Object::name).collect();
+        if host_volumes.is_empty() {
             return Ok(None);
         }
 
@@ -219,129 +247,120 @@ impl Run {
             namespace: self.deployment.container(member).namespace,
             name: claim,
         };
-        let live = self.deployment.target.get(&key).await?.unwrap_or_default();
-        Ok(live["spec"]["volumeName"]
-            .as_str()
-            .filter(|name| volumes.contains(name))
-            .map(str::to_owned))
+        let live_claim = self.deployment.target.get(&key).await?.unwrap_or_default();
+        let bound_volume = live_claim["spec"]["volumeName"].as_str();
+        Ok(bound_volume.filter(|name| host_volumes.contains(name)).map(str::to_owned))
     }
 
-    /// The data directory of any Redis, if a volume holds it.
+    /// Returns the data directory of a master or replica, or `None` if it is not on a volume.
     pub(in crate::survival) async fn directory_on_volume(
         &self,
         member: &Member,
     ) -> Result<Option<String>> {
-        let persistence = self.describe(member).await?.persistence;
-        Ok(persistence.volume.map(|_| persistence.directory))
+        let persistence = self.describe_shard(member).await?.persistence;
+        if persistence.volume.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(persistence.directory))
     }
 
-    /// The files in a shard's data directory; `None` if the container has no shell.
-    async fn files(&self, index: usize, member: &Member) -> Option<Vec<String>> {
+    /// Lists the files in a shard's data directory. Returns `None` if the container has no shell.
+    async fn list_data_files(&self, index: usize, member: &Member) -> Option<Vec<String>> {
         let directory = self.observation.borrow().shards[index].persistence.directory.clone();
         let script = r#"cd "$0" || exit; for f in * */*.aof* */*.rdb; do if [ -f "$f" ]; then echo "$f"; fi; done"#;
-        let listed = self
+        let container = self.deployment.container(member);
+        let output = self
             .deployment
             .target
-            .exec(&self.deployment.container(member), &["sh", "-c", script, &directory], b"")
-            .await;
-        let output = listed
+            .exec(&container, &["sh", "-c", script, &directory], b"")
+            .await
             .inspect_err(|error| tracing::debug!(%error, "the data files cannot be listed"))
             .ok()?;
-        (output.code == 0).then(|| {
-            String::from_utf8_lossy(&output.stdout).lines().take(100).map(Into::into).collect()
-        })
+        if output.code != 0 {
+            return None;
+        }
+
+        let listing = String::from_utf8_lossy(&output.stdout);
+        Some(listing.lines().take(MAX_LISTED_FILES).map(Into::into).collect())
     }
 
-    /// The current master of each shard, where it has one.
+    /// Returns the current master of each shard, or `None` for a shard without one. Each shard
+    /// remembers its master as the last known one.
     pub(super) fn masters(&self, view: &View) -> Vec<Option<Member>> {
         let mut shards = self.shards.borrow_mut();
-        let mut taken: Vec<String> = self
-            .observation
-            .borrow()
-            .before
-            .view
-            .members
-            .iter()
-            .map(|member| member.pod.clone())
-            .collect();
-        taken.extend(shards.iter().map(|shard| shard.master.pod.clone()));
-        let master_of = |shard: &mut LiveShard| {
-            let masters = || view.masters().map(|(member, _)| member);
-            let is_named = |member: &&Member| {
-                view.monitors().any(|(_, monitor)| {
-                    Some(&monitor.name) == shard.monitor.as_ref() && monitor.names(member)
-                })
-            };
-            let master = if shard.slot.is_some() || self.expected.masters == Some(1) {
-                view.master(shard.slot)
-            } else if let Some(named) = masters()
-                .filter(is_named)
-                .max_by_key(|member| view.votes(member))
-                .filter(|_| self.deployment.monitored.len() > 1)
-            {
-                Some(named)
-            } else if view.members.iter().any(|member| member.pod == shard.master.pod) {
-                masters().find(|member| member.pod == shard.master.pod)
-            } else {
-                // The pods of a Deployment are replaced under new names.
-                let is_renamed =
-                    view.members.iter().all(|member| member.workload != shard.master.workload);
-                masters().find(|member| {
-                    (is_renamed || member.workload == shard.master.workload)
-                        && !taken.contains(&member.pod)
-                })
-            }?;
-            taken.push(master.pod.clone());
-            shard.master = master.clone();
-            Some(master.clone())
-        };
-        shards.iter_mut().map(master_of).collect()
+        let observation = self.observation.borrow();
+        let mut known_pods: Vec<String> =
+            observation.before.view.members.iter().map(|member| member.pod.clone()).collect();
+        known_pods.extend(shards.iter().map(|shard| shard.master.pod.clone()));
+
+        let mut masters = Vec::new();
+        for shard in &mut *shards {
+            let master = self.find_shard_master(view, shard, &known_pods);
+            if let Some(master) = master {
+                known_pods.push(master.pod.clone());
+                shard.master = master.clone();
+            }
+            masters.push(master.cloned());
+        }
+        masters
     }
 
-    /// Writes to each master, and waits until its replicas and its append-only file have them.
+    /// Finds the master of one shard. None of `known_pods` counts as the replacement of a pod that
+    /// is gone.
+    fn find_shard_master<'v>(
+        &self,
+        view: &'v View,
+        shard: &LiveShard,
+        known_pods: &[String],
+    ) -> Option<&'v Member> {
+        if shard.slot.is_some() || self.expected.masters == Some(1) {
+            return view.master(shard.slot);
+        }
+        if self.deployment.monitored.len() > 1
+            && let Some(name) = &shard.monitor
+            && let Some(master) = master_named_by_sentinels(view, name)
+        {
+            return Some(master);
+        }
+
+        let old_master = &shard.master;
+        let mut masters = view.masters().map(|(member, _)| member);
+        if view.members.iter().any(|member| member.pod == old_master.pod) {
+            return masters.find(|member| member.pod == old_master.pod);
+        }
+
+        // The pods of a Deployment are replaced under new names.
+        let is_workload_renamed =
+            view.members.iter().all(|member| member.workload != old_master.workload);
+        masters
+            .filter(|member| is_workload_renamed || member.workload == old_master.workload)
+            .find(|member| !known_pods.contains(&member.pod))
+    }
+
+    /// Writes to each master, and waits until its replicas and its append-only file have the
+    /// writes.
     ///
     /// With `like_applications`, some of the writes have other types, a time to live, or another
     /// database that an application names.
     pub(crate) async fn write(&self, data: Data, count: u64, like_applications: bool) -> Result {
-        let client = &self.deployment.client;
-        for (index, master) in self.masters(&self.poll().await?).into_iter().enumerate() {
+        let masters = self.masters(&self.poll().await?);
+        for (index, master) in masters.into_iter().enumerate() {
             let master = master.unwrap_or_else(|| self.shards.borrow()[index].master.clone());
             let endpoint = self.deployment.endpoint(&master)?;
-            // Writes to the same keys would hide the loss of earlier ones.
-            let earlier = self.observation.borrow().shards[index].acknowledged;
-            let places = data.workload(&self.shards.borrow()[index], "").places;
-            let is_taken = |place: &Place| {
-                self.shards.borrow()[index]
-                    .before
-                    .writes
-                    .iter()
-                    .any(|write| place.makes(&write.key))
-            };
-            let infix = if earlier == 0 || !places.iter().any(is_taken) {
-                String::new()
-            } else {
-                format!("{earlier}+")
-            };
-            let mut workload = Workload {
-                limits: Limits::PATIENT,
-                ..data.workload(&self.shards.borrow()[index], &infix)
-            };
+
+            let mut workload = self.workload_with_unused_keys(index, data);
             let mut samples = 0;
             if like_applications {
                 samples = self.write_samples(index, &endpoint).await?;
-                let place = workload.places[0].clone();
-                workload.places.extend(
-                    self.other_databases(&endpoint)
-                        .await?
-                        .into_iter()
-                        .map(|db| Place { db, ..place.clone() }),
-                );
+                let first_place = workload.places[0].clone();
+                for db in self.other_databases(&endpoint).await? {
+                    workload.places.push(Place { db, ..first_place.clone() });
+                }
             }
-            let ledger = client
-                .write(&endpoint, workload.count(count - samples as u64))
-                .await?
-                .finished()
-                .await?;
+
+            let workload = workload.count(count - samples as u64);
+            let writing = self.deployment.client.write(&endpoint, workload).await?;
+            let ledger = writing.finished().await?;
             if let Some(outage) = ledger.outage() {
                 let failed = outage.refused + outage.unknown;
                 return Err(Error::Untested(format!(
@@ -349,58 +368,88 @@ impl Run {
                     outage.reason
                 )));
             }
-            let (until, mut written) = (self.deployment.now_ms() + 2 * self.timeouts.slack, None);
-            self.watch(async |view| {
-                let info = client
-                    .command(&endpoint, &["INFO", "persistence"])
-                    .await?
-                    .text()
-                    .unwrap_or_default();
-                let is_flushed =
-                    replies::field(&info, "aof_buffer_length").is_none_or(|bytes| bytes == "0");
-                let is_copied = view
-                    .masters()
-                    .find(|(member, _)| member.uid == master.uid)
-                    .is_some_and(|(member, redis)| {
-                        let offset = *written.get_or_insert(redis.offset);
-                        view.replicas_of(member).all(|(member, replica)| {
-                            replica.offset >= offset || self.is_held(member)
-                        })
-                    });
-                match (is_flushed && is_copied, view.at_ms < until) {
-                    (true, _) => Ok(Poll::Ready(())),
-                    (false, true) => Ok(self.awaiting(
-                        "the writes to reach the replicas and the append-only file",
-                        until,
-                    )),
-                    (false, false) => Err(Error::Undecided(format!(
-                        "{} did not pass the writes on to its disk and replicas: {view}",
-                        master.pod
-                    ))),
-                }
-            })
-            .await?;
-            let files = self.files(index, &master).await;
+            self.await_writes_stored(&master, &endpoint).await?;
+
+            let files = self.list_data_files(index, &master).await;
             let shard = &mut self.observation.borrow_mut().shards[index];
-            (shard.acknowledged, shard.files_before) =
-                (shard.acknowledged + samples + ledger.acknowledged(), files);
+            shard.acknowledged += samples + ledger.acknowledged();
+            shard.files_before = files;
             self.shards.borrow_mut()[index].before.extend(ledger);
         }
         Ok(())
     }
 
+    /// Returns a workload that leaves the keys of earlier writes alone. Writes to the same keys
+    /// would hide the loss of the earlier ones.
+    fn workload_with_unused_keys(&self, index: usize, data: Data) -> Workload {
+        let earlier_writes = self.observation.borrow().shards[index].acknowledged;
+        let shards = self.shards.borrow();
+        let shard = &shards[index];
+
+        let mut workload = data.workload(shard, "");
+        let is_used =
+            |place: &Place| shard.before.writes.iter().any(|write| place.makes(&write.key));
+        if earlier_writes > 0 && workload.places.iter().any(is_used) {
+            workload = data.workload(shard, &format!("{earlier_writes}+"));
+        }
+        Workload { limits: Limits::PATIENT, ..workload }
+    }
+
+    /// Waits until the master has passed its writes on to its append-only file and its replicas.
+    async fn await_writes_stored(&self, master: &Member, endpoint: &Endpoint) -> Result {
+        let until = self.deployment.now_ms() + 2 * self.timeouts.slack;
+        // The replication offset of the master at the first poll that shows the master.
+        let mut written_offset = None;
+
+        self.watch(async |view| {
+            let reply = self.deployment.client.command(endpoint, &["INFO", "persistence"]).await?;
+            let info = reply.text().unwrap_or_default();
+            let is_flushed =
+                replies::field(&info, "aof_buffer_length").is_none_or(|bytes| bytes == "0");
+
+            let polled_master = view.masters().find(|(member, _)| member.uid == master.uid);
+            if let Some((member, redis)) = polled_master {
+                let offset = *written_offset.get_or_insert(redis.offset);
+                if is_flushed && self.replicas_have_offset(view, member, offset) {
+                    return Ok(Poll::Ready(()));
+                }
+            }
+
+            if view.at_ms >= until {
+                return Err(Error::Undecided(format!(
+                    "{} did not pass the writes on to its disk and replicas: {view}",
+                    master.pod
+                )));
+            }
+            Ok(self.awaiting("the writes to reach the replicas and the append-only file", until))
+        })
+        .await
+    }
+
+    /// Whether each replica of the master has reached the offset or is under a lasting fault.
+    fn replicas_have_offset(&self, view: &View, master: &Member, offset: u64) -> bool {
+        view.replicas_of(master)
+            .all(|(member, replica)| replica.offset >= offset || self.is_held(member))
+    }
+
+    /// Compares the ledger with the data of this master.
     async fn compare_on(&self, master: &Member, mut ledger: Ledger) -> Result<Comparison> {
         if ledger.acknowledged() == 0 {
             return Ok(Comparison::default());
         }
-        // With its workloads, a comparison scans all keys for writes that no client made.
+
+        // If the ledger has workloads, a comparison scans all keys for writes that no client made.
         if self.filled_keys() > 0 {
             ledger.workloads.clear();
         }
-        Ok(self.deployment.client.compare(&ledger, &self.deployment.endpoint(master)?).await?)
+        let endpoint = self.deployment.endpoint(master)?;
+        Ok(self.deployment.client.compare(&ledger, &endpoint).await?)
     }
 
-    /// What this master has left of the writes made to a shard before the event.
+    /// Reads back from this master the writes that were made to a shard before the event.
+    ///
+    /// The comparison covers only the ledger. The [`ReadBack`] also counts the samples and the keys
+    /// that filled Redis.
     pub(super) async fn read_earlier(
         &self,
         index: usize,
@@ -408,108 +457,159 @@ impl Run {
     ) -> Result<(ReadBack, Comparison)> {
         let ledger = self.shards.borrow()[index].before.clone();
         let comparison = self.compare_on(master, ledger).await?;
-        let missing = self.missing_samples(index, master).await?;
-        let samples = self.shards.borrow()[index].samples.len();
-        let mut all = Comparison {
-            acknowledged: samples,
-            kept: samples - missing.len(),
-            lost: missing.len(),
+
+        let missing_samples = self.missing_samples(index, master).await?;
+        let sample_count = self.shards.borrow()[index].samples.len();
+        let mut total = Comparison {
+            acknowledged: sample_count,
+            kept: sample_count - missing_samples.len(),
+            lost: missing_samples.len(),
             ..Comparison::default()
         };
-        all.add(&comparison);
-        let mut read = ReadBack {
-            pod: master.pod.clone(),
-            lost: all.lost + all.changed,
-            summary: all.to_string(),
-        };
-        if !missing.is_empty() {
-            read.summary = format!("{}; also lost: {}", read.summary, missing.join(", "));
+        total.add(&comparison);
+
+        let mut summary = total.to_string();
+        if !missing_samples.is_empty() {
+            summary = format!("{summary}; also lost: {}", missing_samples.join(", "));
         }
-        if let missing @ 1.. = if index == 0 { self.missing_keys(master).await? } else { 0 } {
-            let filled =
-                format!("{missing} of the {} keys that filled Redis are lost", self.filled_keys());
-            read.summary = if read.lost == 0 {
-                filled
-            } else {
-                format!("{filled}; of the earlier writes: {}", read.summary)
-            };
-            read.lost += usize::try_from(missing).unwrap_or(usize::MAX);
+        let mut read_back =
+            ReadBack { pod: master.pod.clone(), lost: total.lost + total.changed, summary };
+
+        // Only the first shard is ever filled.
+        if index == 0 {
+            self.add_lost_fill_keys(master, &mut read_back).await?;
         }
-        Ok((read, comparison))
+        Ok((read_back, comparison))
     }
 
-    /// Records what this master has left of a shard. Returns the comparisons of the writes before
-    /// and during the event.
+    /// Adds the keys that filled Redis and are now missing to the loss in `read_back`.
+    async fn add_lost_fill_keys(&self, master: &Member, read_back: &mut ReadBack) -> Result {
+        let missing = self.missing_keys(master).await?;
+        if missing == 0 {
+            return Ok(());
+        }
+
+        let loss =
+            format!("{missing} of the {} keys that filled Redis are lost", self.filled_keys());
+        read_back.summary = if read_back.lost == 0 {
+            loss
+        } else {
+            format!("{loss}; of the earlier writes: {}", read_back.summary)
+        };
+        read_back.lost += usize::try_from(missing).unwrap_or(usize::MAX);
+        Ok(())
+    }
+
+    /// Reads a shard back from this master and records the result. Returns the comparisons of the
+    /// writes before the event and of the writes during it.
     async fn read_shard(
         &self,
         index: usize,
         master: &Member,
         during: &Ledger,
     ) -> Result<(Comparison, Comparison)> {
-        let (read, earlier) = self.read_earlier(index, master).await?;
+        let (read_back, earlier) = self.read_earlier(index, master).await?;
         let in_flight = self.compare_on(master, during.clone()).await?;
-        let files = self.files(index, master).await;
+        let files = self.list_data_files(index, master).await;
+
         let shard = &mut self.observation.borrow_mut().shards[index];
-        (shard.read_back, shard.files_after) = (Some(read), files);
+        shard.read_back = Some(read_back);
+        shard.files_after = files;
         Ok((earlier, in_flight))
     }
 
-    /// After an OOM kill, a Redis may load its data just within the limit, and be killed again by
-    /// the reads.
+    /// Whether the master was OOM-killed earlier and is now down or restarted again. A Redis may
+    /// load its data just within the memory limit, and then be killed by the reads.
     async fn is_out_of_memory_again(&self, master: &Member) -> Result<bool> {
-        let was_killed = self.observation.borrow().is_oom_killed();
-        Ok(was_killed
-            && self
-                .info(master)
-                .await?
-                .is_none_or(|info| master.run_id.as_ref().is_some_and(|id| !info.is("run_id", id))))
+        if !self.observation.borrow().is_oom_killed() {
+            return Ok(false);
+        }
+        let Some(info) = self.info(master).await? else { return Ok(true) };
+        Ok(master.run_id.as_ref().is_some_and(|run_id| !info.is("run_id", run_id)))
     }
 
-    /// Stops the clients. Returns what the masters have left of the writes made before the faults,
-    /// and of those made during them.
+    fn record_crash_during_read(&self, master: &Member) {
+        let text = format!("{} stops again while its data is read", master.pod);
+        let problem = Problem::of(ProblemKind::Crash, master, text);
+        self.observation.borrow_mut().after.get_or_insert_default().problems.push(problem);
+    }
+
+    /// Stops the clients and reads all shards back. Returns the comparisons of the writes before
+    /// the faults and of the writes during them.
     pub(crate) async fn read_back(&self) -> Result<(Comparison, Comparison)> {
-        let (mut all_earlier, mut all_in_flight) = (Comparison::default(), Comparison::default());
         self.stop_clients().await?;
+
+        let mut all_earlier = Comparison::default();
+        let mut all_in_flight = Comparison::default();
         for (index, master) in self.masters(&self.view()).into_iter().enumerate() {
             let during = self.shards.borrow()[index].during.clone();
             self.observation.borrow_mut().shards[index].read_back = None;
-            let is_readable = |master: &Member| {
-                master
-                    .redis()
-                    .and_then(|redis| redis.refuses.as_ref())
-                    .is_none_or(|why| !why.starts_with("CLUSTERDOWN"))
-            };
-            let mut missed = Vec::new();
-            if let Some(master) = master.filter(is_readable) {
+
+            let mut missed_unix_ns = Vec::new();
+            if let Some(master) = master
+                && !is_cluster_down(&master)
+            {
                 match self.read_shard(index, &master, &during).await {
                     Ok((earlier, in_flight)) => {
                         all_in_flight.add(&in_flight);
                         all_earlier.add(&earlier);
-                        missed = in_flight.missed_unix_ns;
+                        missed_unix_ns = in_flight.missed_unix_ns;
                     }
                     Err(_) if self.is_out_of_memory_again(&master).await? => {
-                        let problem = Problem::of(
-                            ProblemKind::Crash,
-                            &master,
-                            format!("{} stops again while its data is read", master.pod),
-                        );
-                        self.observation
-                            .borrow_mut()
-                            .after
-                            .get_or_insert_default()
-                            .problems
-                            .push(problem);
+                        self.record_crash_during_read(&master);
                     }
                     Err(error) => return Err(error),
                 }
             }
-            self.shards.borrow_mut()[index].lost = missed.into_iter().collect();
+
+            self.shards.borrow_mut()[index].lost = missed_unix_ns.into_iter().collect();
             if let Some(capacity) = &mut self.observation.borrow_mut().capacity {
-                let is_loading = |write: &&Write| matches!(&write.fate, Fate::Refused { reason } if reason.starts_with("LOADING"));
-                capacity.loading_replies += during.writes.iter().filter(is_loading).count();
+                capacity.loading_replies +=
+                    during.writes.iter().filter(|write| got_loading_error(write)).count();
             }
         }
+
         self.record_writes();
         Ok((all_earlier, all_in_flight))
     }
+}
+
+/// Appends a hash tag to the prefix, so that its keys fall into a slot of this cluster node.
+/// Returns `None` if no tag does that.
+fn with_owned_hash_tag(prefix: &str, node: &Redis) -> Option<String> {
+    (0..MAX_HASH_TAGS).map(|tag| format!("{prefix}{{{tag}}}:")).find(|key| node.owns(slot_of(key)))
+}
+
+fn numeric_setting(shard: &Shard, name: &str) -> Option<u64> {
+    shard.config.get(name)?.parse().ok()
+}
+
+/// Returns `Valkey 8.1.0` or `Redis 7.0.15` from the reply to `INFO server`.
+fn product_and_version(info: &str) -> Option<String> {
+    if let Some(version) = replies::field(info, "valkey_version") {
+        return Some(format!("Valkey {version}"));
+    }
+    let version = replies::field(info, "redis_version")?;
+    Some(format!("Redis {version}"))
+}
+
+/// Returns the master that Sentinels report under this name. If they disagree, it is the master
+/// with the most votes.
+fn master_named_by_sentinels<'v>(view: &'v View, name: &str) -> Option<&'v Member> {
+    let is_named = |member: &&Member| {
+        view.monitors().any(|(_, monitor)| monitor.name == name && monitor.names(member))
+    };
+    view.masters()
+        .map(|(member, _)| member)
+        .filter(is_named)
+        .max_by_key(|member| view.votes(member))
+}
+
+fn is_cluster_down(master: &Member) -> bool {
+    let refusal = master.redis().and_then(|redis| redis.refuses.as_ref());
+    refusal.is_some_and(|reason| reason.starts_with("CLUSTERDOWN"))
+}
+
+fn got_loading_error(write: &Write) -> bool {
+    matches!(&write.fate, Fate::Refused { reason } if reason.starts_with("LOADING"))
 }

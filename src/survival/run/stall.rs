@@ -4,11 +4,12 @@ use crate::base::wait::pause;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-const BEAT: Duration = Duration::from_millis(250);
-/// A Sentinel enters TILT mode after a pause of this length.
-const STALL: Duration = Duration::from_secs(2);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
+/// A delay of this length counts as a stall, because it makes a Sentinel enter TILT mode.
+const STALL_THRESHOLD: Duration = Duration::from_secs(2);
 
-/// The longest pause of a task that runs until this is dropped.
+/// Holds the longest delay of a background task that wakes up at a fixed interval. The task ends
+/// when the last clone is dropped.
 #[derive(Clone)]
 pub(super) struct Heartbeat(watch::Receiver<Duration>);
 
@@ -17,18 +18,21 @@ impl Heartbeat {
         let (sender, receiver) = watch::channel(Duration::ZERO);
         tokio::spawn(async move {
             while !sender.is_closed() {
-                let before = Instant::now();
-                pause(BEAT).await;
-                sender.send_modify(|longest| {
-                    *longest = before.elapsed().saturating_sub(BEAT).max(*longest);
-                });
+                let began = Instant::now();
+                pause(HEARTBEAT_INTERVAL).await;
+                let delay = began.elapsed().saturating_sub(HEARTBEAT_INTERVAL);
+                sender.send_modify(|longest| *longest = delay.max(*longest));
             }
         });
         Self(receiver)
     }
 
+    /// Describes the longest stall so far. Returns `None` if the machine has not stalled.
     pub(super) fn stall(&self) -> Option<String> {
-        let longest = *self.0.borrow();
-        (longest >= STALL).then(|| format!("nothing ran for {:.1} s", longest.as_secs_f64()))
+        let longest_delay = *self.0.borrow();
+        if longest_delay < STALL_THRESHOLD {
+            return None;
+        }
+        Some(format!("nothing ran for {:.1} s", longest_delay.as_secs_f64()))
     }
 }

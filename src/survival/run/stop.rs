@@ -1,5 +1,9 @@
-//! The fault `stopped`: a pod ends and stays away until the fault is healed. The event `failover`
-//! uses it too.
+//! Injects the fault `stopped`: a pod ends and stays away until the fault is healed. The event
+//! `failover` uses it too.
+//!
+//! Kubernetes would replace the pod at once, so the run first raises a [`Barrier`] that prevents
+//! that. A Compose container is simply stopped. This file also reports where Docker may behave
+//! differently from the run once containers were stopped.
 
 use super::{
     Run,
@@ -17,77 +21,89 @@ use crate::{
 };
 use futures::future::try_join_all;
 use serde_json::Value;
-use std::net::IpAddr;
+use std::{net::IpAddr, slice};
 
-/// The exit code after SIGKILL.
-const KILLED: i32 = 137;
+const SIGKILL_EXIT_CODE: i32 = 137;
+
+/// How a Compose container is stopped.
+#[derive(Clone, Copy)]
+enum StopMode {
+    /// SIGKILL at once.
+    Kill,
+    /// SIGTERM, and SIGKILL after the grace period.
+    Terminate,
+}
 
 impl Run {
     /// Stops the pods of the victims, which belong to one workload. They crash if the target can
-    /// freeze them, or else end gracefully.
+    /// freeze them, and otherwise end gracefully.
     pub(super) async fn stop(&self, victims: &[Member], first: &Member) -> Result {
-        if self.stop_containers(victims, "is stopped", false).await? {
+        if self.stop_compose_containers(victims, "is stopped", StopMode::Kill).await? {
             return Ok(());
         }
+
         let barrier = self.raise_barrier(first).await?;
-        let pod = self.deployment.pod(first);
-        let is_probed = json::list(&pod.json, "/spec/containers")
-            .iter()
-            .any(|container| !container["livenessProbe"].is_null());
-        if matches!(barrier, Barrier::Frozen) && is_probed {
+        let stays_frozen = matches!(barrier, Barrier::Frozen);
+        if stays_frozen && has_liveness_probe(&self.deployment.pod(first).json) {
             return Err(Error::Untested(format!(
                 "{} cannot be kept away: its liveness probe would restart it",
                 first.pod
             )));
         }
+
         let members = self.in_pods_of(victims);
         self.begin_fault(&members, "is stopped");
-        let how = match self.freeze_all(&members).await {
-            Err(FaultError::Target(TargetError::Unsupported(_)))
-                if !matches!(barrier, Barrier::Frozen) =>
-            {
+        let deletion = match self.freeze_all(&members).await {
+            Ok(()) => Deletion::ByForce,
+            Err(FaultError::Target(TargetError::Unsupported(_))) if !stays_frozen => {
                 Deletion::InOrder
             }
-            frozen => frozen.map(|()| Deletion::ByForce)?,
+            Err(error) => return Err(error.into()),
         };
-        self.update_fault(|fault| fault.was_graceful = matches!(how, Deletion::InOrder));
-        self.keep_away(&members, barrier, how).await
+        self.update_fault(|fault| fault.was_graceful = deletion == Deletion::InOrder);
+        self.keep_away(&members, barrier, deletion).await
     }
 
-    /// Lets the victim's pod crash, and keeps it away as far as the target can.
+    /// Crashes the victim's pod, and keeps it away as far as the target can.
     pub(in crate::survival) async fn crash(&self, victim: &Member) -> Result {
-        if self.stop_containers(std::slice::from_ref(victim), "crashes", false).await? {
+        let victims = slice::from_ref(victim);
+        if self.stop_compose_containers(victims, "crashes", StopMode::Kill).await? {
             return Ok(());
         }
-        let (barrier, members) =
-            (self.raise_barrier(victim).await?, self.in_pods_of(std::slice::from_ref(victim)));
+
+        let barrier = self.raise_barrier(victim).await?;
+        let members = self.in_pods_of(victims);
         self.begin_fault(&members, "crashes");
         self.freeze_all(&members).await?;
         self.keep_away(&members, barrier, Deletion::ByForce).await
     }
 
     /// Ends Compose containers and keeps them stopped. Returns `false` and does nothing for other
-    /// pods, and on a cluster.
-    async fn stop_containers(
+    /// pods, and on a Kubernetes cluster.
+    async fn stop_compose_containers(
         &self,
         victims: &[Member],
         verb: &str,
-        is_graceful: bool,
+        mode: StopMode,
     ) -> Result<bool> {
         for victim in victims {
-            if self.service_of(victim).is_none() {
+            if self.compose_service_of(victim).is_none() {
                 return Ok(false);
             }
             match self.target().order(&self.deployment.container(victim), Order::Stop).await {
+                Ok(()) => {}
                 Err(TargetError::Unsupported(_)) => return Ok(false),
-                ordered => ordered?,
+                Err(error) => return Err(error.into()),
             }
         }
 
         self.begin_fault(&self.in_pods_of(victims), verb);
         for victim in victims {
             let container = self.deployment.container(victim);
-            let grace = is_graceful.then(|| fault::grace_period(&self.deployment.pod(victim).json));
+            let grace = match mode {
+                StopMode::Kill => None,
+                StopMode::Terminate => Some(fault::grace_period(&self.deployment.pod(victim).json)),
+            };
             self.hold_container(&container);
             let has_outlived_grace =
                 self.during(fault::stop_container(self.target(), &container, grace)).await?;
@@ -103,59 +119,64 @@ impl Run {
         kind: FaultKind,
         victims: &[Member],
     ) -> Result<bool> {
-        let (verb, exit_code) = match kind {
-            FaultKind::Kill => ("is killed", KILLED),
-            FaultKind::Terminate => ("is terminated", 0),
+        let (verb, mode) = match kind {
+            FaultKind::Kill => ("is killed", StopMode::Kill),
+            FaultKind::Terminate => ("is terminated", StopMode::Terminate),
             _ => return Ok(false),
         };
-        let stays_down = |victim: &Member| {
-            self.service_of(victim)
-                .and_then(Object::life)
-                .is_some_and(|life| !life.restart.follows(exit_code))
-        };
-        if !self.can_fail_over() || !victims.iter().all(stays_down) {
+        if !self.can_fail_over() || !victims.iter().all(|victim| self.stays_stopped(victim, mode)) {
             return Ok(false);
         }
-        self.stop_containers(victims, verb, kind == FaultKind::Terminate).await
+        self.stop_compose_containers(victims, verb, mode).await
     }
 
-    /// For Compose, an event that ends a container is followed by `up`.
+    /// Whether the member is a Compose container that its restart policy would not start again.
+    fn stays_stopped(&self, member: &Member, mode: StopMode) -> bool {
+        let exit_code = match mode {
+            StopMode::Kill => SIGKILL_EXIT_CODE,
+            StopMode::Terminate => 0,
+        };
+        self.compose_service_of(member)
+            .and_then(Object::life)
+            .is_some_and(|life| !life.restart.follows(exit_code))
+    }
+
+    /// Has the Compose containers among the members started again: an event that ends a container
+    /// is followed by `docker compose up`.
     pub(super) async fn order_restarts(&self, members: &[Member]) -> Result {
-        for member in members.iter().filter(|member| self.service_of(member).is_some()) {
+        for member in members.iter().filter(|member| self.compose_service_of(member).is_some()) {
             fault::order_restart(self.target(), &self.deployment.container(member)).await?;
         }
         Ok(())
     }
 
-    /// A Compose container that has exited and stays stopped is under the fault `stopped`, if
-    /// another server can take over.
+    /// Counts each Compose container that has exited and stays stopped as under the fault
+    /// `stopped`, if another server can take over.
     pub(super) fn hold_exited_containers(&self, view: &View) {
         if !self.has_faults() || !self.can_fail_over() {
             return;
         }
-        for member in
-            view.members.iter().filter(|member| !member.terminating && !self.is_held(member))
-        {
-            if ContainerStatus::of(&self.deployment.pod(member).json, &member.container)
-                .is_left_stopped()
-            {
+
+        for member in &view.members {
+            if member.terminating || self.is_held(member) {
+                continue;
+            }
+            let pod = self.deployment.pod(member);
+            if ContainerStatus::of(&pod.json, &member.container).is_left_stopped() {
                 self.hold_container(&self.deployment.container(member));
             }
         }
     }
 
-    /// The record for Sentinels that monitor a name, once a Redis was stopped and so had none.
+    /// Returns the assumption that the DNS lookup of a stopped Redis fails fast. Returns `None`
+    /// unless a Redis container was stopped and Sentinels monitor a Redis by name.
     pub(crate) fn lookup_of_stopped_name(&self) -> Option<Assumption> {
         if !self.tracker.borrow().has_stopped_a_redis {
             return None;
         }
-        let mut sentinels = self
-            .deployment
-            .servers
-            .iter()
-            .filter(|server| server.is_sentinel)
-            .map(|server| &server.role);
-        let name = sentinels.find_map(|sentinel| self.monitored_service(sentinel))?;
+
+        let mut sentinels = self.deployment.servers.iter().filter(|server| server.is_sentinel);
+        let name = sentinels.find_map(|sentinel| self.monitored_hostname(&sentinel.role))?;
         let text = format!(
             "Docker passes the lookup of {name} on to the host's DNS server while it is stopped, \
              and if that hangs, the Sentinels enter TILT mode and promote no replica; let them \
@@ -169,27 +190,28 @@ impl Run {
         ))
     }
 
-    /// Lets the deletion of these Compose containers act as `down` and `up`, if the target can.
-    /// Does nothing for other pods.
+    /// Makes the deletion of these Compose containers act like `docker compose down` and `up`, if
+    /// the target can. Does nothing for other pods.
     pub(in crate::survival) async fn order_removal(&self, members: &[Member]) -> Result {
-        for member in members.iter().filter(|member| self.service_of(member).is_some()) {
-            let ordered =
-                self.target().order(&self.deployment.container(member), Order::Remove).await;
-            self.tracker.borrow_mut().kept_addresses = Some(ordered.is_ok());
-            if !matches!(ordered, Err(TargetError::Unsupported(_))) {
-                ordered?;
+        for member in members.iter().filter(|member| self.compose_service_of(member).is_some()) {
+            let container = self.deployment.container(member);
+            let result = self.target().order(&container, Order::Remove).await;
+            self.tracker.borrow_mut().kept_addresses = Some(result.is_ok());
+            match result {
+                Ok(()) | Err(TargetError::Unsupported(_)) => {}
+                Err(error) => return Err(error.into()),
             }
         }
         Ok(())
     }
 
-    /// The record for Sentinels and Cluster nodes of a Compose project, which store addresses, once
-    /// their host was stopped.
+    /// Returns the assumption that Compose containers keep their addresses over a reboot. Returns
+    /// `None` unless their host was stopped, and Sentinels or Cluster nodes store the addresses.
     pub(crate) fn addresses_after_reboot(&self) -> Option<Assumption> {
         if self.tracker.borrow().on_stopped_nodes.is_empty() {
             return None;
         }
-        let text = self.risk_of_other_address("a reboot")?;
+        let text = self.address_change_warning("a reboot")?;
         Some(Assumption::new(
             Kind::Interpreted,
             Effect::Helps,
@@ -198,10 +220,11 @@ impl Run {
         ))
     }
 
-    /// The same after `down` and `up`. On a cluster all addresses change, which Docker need not do.
+    /// Returns the assumption about the addresses of Compose containers after `down` and `up`. On a
+    /// Kubernetes cluster all addresses change, whereas Docker may keep them.
     pub(crate) fn addresses_after_down(&self) -> Option<Assumption> {
         let are_kept = self.tracker.borrow().kept_addresses?;
-        let text = self.risk_of_other_address("`down` and `up`")?;
+        let text = self.address_change_warning("`down` and `up`")?;
         let (effect, subject) = if are_kept {
             (Effect::Helps, "the same addresses")
         } else {
@@ -215,61 +238,67 @@ impl Run {
         ))
     }
 
-    /// `None` unless Sentinels or Cluster nodes have stored an address that Docker chose.
-    fn risk_of_other_address(&self, after: &str) -> Option<String> {
+    /// Warns that a Redis may have another address after the event. Returns `None` unless Sentinels
+    /// or Cluster nodes have stored an address that Docker chose.
+    fn address_change_warning(&self, event: &str) -> Option<String> {
         let servers = &self.deployment.servers;
-        if !servers
+        let stores_addresses = servers
             .iter()
-            .any(|server| server.is_sentinel || server.role.config.is_on("cluster-enabled", false))
-        {
+            .any(|server| server.is_sentinel || server.role.config.is_on("cluster-enabled", false));
+        if !stores_addresses {
             return None;
         }
 
-        let mut services = servers
+        let service = servers
             .iter()
             .filter(|server| !server.is_sentinel)
-            .filter_map(|server| self.service_of_role(&server.role));
-        let service = services
-            .find(|service| service.life().is_some_and(|life| life.wiring.address.is_none()))?;
+            .filter_map(|server| self.compose_service_of_role(&server.role))
+            .find(|service| has_dynamic_address(service))?;
         Some(format!(
-            "after {after} Docker may give {} another address, while its peers have stored the \
+            "after {event} Docker may give {} another address, while its peers have stored the \
              old one; set its `ipv4_address`",
             service.subject()
         ))
     }
 
-    /// The name of a Redis that this Sentinel looks up again at each connection.
-    fn monitored_service<'s>(&self, sentinel: &'s roles::Server) -> Option<&'s String> {
+    /// Returns the host name of a Redis that this Sentinel looks up again at each connection.
+    fn monitored_hostname<'s>(&self, sentinel: &'s roles::Server) -> Option<&'s String> {
         let mut lines = sentinel.config.settings("sentinel").iter();
         if !lines.any(|line| line.values.join(" ").eq_ignore_ascii_case("resolve-hostnames yes")) {
             return None;
         }
-        let is_host = |host: &str| {
-            self.service_of_role(sentinel)
-                .and_then(Object::life)
-                .is_some_and(|life| life.wiring.uses.as_deref() == Some(host))
-        };
-        sentinel.configured_masters().find(|host| host.parse::<IpAddr>().is_err() && !is_host(host))
+        sentinel
+            .configured_masters()
+            .find(|host| host.parse::<IpAddr>().is_err() && !self.names_docker_host(sentinel, host))
     }
 
-    fn service_of(&self, member: &Member) -> Option<&Object> {
-        self.service_of_role(&self.deployment.server(member).ok()?.role)
+    /// Whether the settings of this server use `name` for the Docker host.
+    fn names_docker_host(&self, server: &roles::Server, name: &str) -> bool {
+        self.compose_service_of_role(server)
+            .and_then(Object::life)
+            .is_some_and(|life| life.wiring.uses.as_deref() == Some(name))
     }
 
-    fn service_of_role(&self, server: &roles::Server) -> Option<&Object> {
+    fn compose_service_of(&self, member: &Member) -> Option<&Object> {
+        self.compose_service_of_role(&self.deployment.server(member).ok()?.role)
+    }
+
+    fn compose_service_of_role(&self, server: &roles::Server) -> Option<&Object> {
         self.plan.set.get(&server.id.workload).filter(|workload| workload.is_of_compose())
     }
 
-    /// Counts the servers in a stopped container as under the fault `stopped`. Returns whether it
-    /// has any.
+    /// Counts the servers in a stopped container as under the fault `stopped`. Returns whether the
+    /// container has any servers.
     fn hold_container(&self, container: &ContainerRef) -> bool {
         let mut members = self.view().members;
         members.retain(|member| member.pod == container.pod);
         if members.is_empty() {
             return false;
         }
-        self.tracker.borrow_mut().has_stopped_a_redis |=
-            members.iter().any(|member| !member.is_sentinel);
+
+        if members.iter().any(|member| !member.is_sentinel) {
+            self.tracker.borrow_mut().has_stopped_a_redis = true;
+        }
         self.hold(&members, Lasting::Away(Barrier::Container(container.clone())));
         true
     }
@@ -285,40 +314,39 @@ impl Run {
             Barrier::Workload(Some(suspension)) => {
                 self.during(fault::resume_replacement(target, &suspension)).await
             }
-            Barrier::Nodes(nodes) => self
-                .during(try_join_all(nodes.iter().map(|node| fault::uncordon_node(target, node))))
-                .await
-                .map(drop),
+            Barrier::Nodes(nodes) => {
+                let uncordons = nodes.iter().map(|node| fault::uncordon_node(target, node));
+                self.during(try_join_all(uncordons)).await?;
+                Ok(())
+            }
             Barrier::Frozen if self.restarts_in_place(&members[0])? => self.kill(members).await,
             Barrier::Frozen => self.delete(members, Deletion::ByForce).await,
         }
     }
 
-    /// Records that a procedure has stopped or started a container. In between, a server counts as
-    /// under the fault `stopped`.
+    /// Records that a procedure has stopped or started a container. In between, its servers count
+    /// as under the fault `stopped`.
     pub(crate) fn record_stop(&self, container: &ContainerRef, is_stopped: bool) {
-        self.lasting.borrow_mut().retain(|(_, fault)| !matches!(fault, Lasting::Away(Barrier::Container(held)) if held == container));
+        self.lasting.borrow_mut().retain(|(_, fault)| !keeps_stopped(fault, container));
         if is_stopped && self.hold_container(container) {
             self.update_fault(|fault| fault.stops.push(container.pod.clone()));
         }
     }
 
-    /// Whether the fault `stopped` lasts.
+    /// Whether any pod is still under the fault `stopped`.
     pub(crate) fn has_stopped_pods(&self) -> bool {
         self.lasting.borrow().iter().any(|(_, fault)| matches!(fault, Lasting::Away(_)))
     }
 
-    /// The Redis and Sentinels in the pods of these.
+    /// Returns all Redis and Sentinel containers in the pods of the victims.
     pub(in crate::survival) fn in_pods_of(&self, victims: &[Member]) -> Vec<Member> {
-        self.view()
-            .members
-            .into_iter()
-            .filter(|member| victims.iter().any(|victim| victim.uid == member.uid))
-            .collect()
+        let mut members = self.view().members;
+        members.retain(|member| victims.iter().any(|victim| victim.uid == member.uid));
+        members
     }
 
-    /// Whether its container is started again with the files that it had, and no new pod takes its
-    /// place.
+    /// Whether the member's container is started again with the files that it had, and no new pod
+    /// takes its place.
     pub(in crate::survival) fn restarts_in_place(&self, member: &Member) -> Result<bool> {
         let workload = self.workload_of(member)?;
         Ok(workload.kind == "Pod" || self.plan.set.get(workload).is_some_and(Object::is_of_compose))
@@ -328,53 +356,71 @@ impl Run {
         Ok(&self.deployment.server(member)?.role.id.workload)
     }
 
+    /// Keeps Kubernetes from replacing the victim's pod once it is deleted. Returns
+    /// [`Barrier::Frozen`] if that is not possible: the pod then stays, frozen.
     async fn raise_barrier(&self, victim: &Member) -> Result<Barrier> {
-        let (target, workload) = (self.target(), self.workload_of(victim)?);
+        let target = self.target();
+        let workload = self.workload_of(victim)?;
+
         // A pod with `nodeName` needs no scheduler.
-        let is_pinned = self
-            .plan
-            .set
-            .get(workload)
-            .is_some_and(|object| object.at("/spec/template/spec/nodeName").is_some());
+        let manifest = self.plan.set.get(workload);
+        let is_pinned =
+            manifest.is_some_and(|object| object.at("/spec/template/spec/nodeName").is_some());
         if is_pinned || self.restarts_in_place(victim)? || workload.kind == "DaemonSet" {
             return Ok(Barrier::Frozen);
         }
+
+        // An operator would undo a change of its workload.
         if self.plan.resource().is_none() && fault::can_suspend(workload) {
-            return Ok(Barrier::Workload(
-                fault::suspend_replacement(target, workload, &self.deployment.pod(victim).json)
-                    .await?
-                    .map(Box::new),
-            ));
+            let pod = self.deployment.pod(victim);
+            let suspension = fault::suspend_replacement(target, workload, &pod.json).await?;
+            return Ok(Barrier::Workload(suspension.map(Box::new)));
         }
+
         match target.capability(Capability::NodeFaults).await {
             Err(TargetError::Unsupported(_)) => return Ok(Barrier::Frozen),
-            allowed => allowed?,
+            result => result?,
         }
-        let is_open = |node: &&Value| node["spec"]["unschedulable"] != true;
-        let nodes: Vec<String> = target
-            .list("Node", None)
-            .await?
+        let nodes = target.list("Node", None).await?;
+        let schedulable_nodes: Vec<String> = nodes
             .iter()
-            .filter(is_open)
+            .filter(|node| node["spec"]["unschedulable"] != true)
             .map(|node| fault::key_of(node).name)
             .collect();
-        try_join_all(nodes.iter().map(|node| fault::cordon_node(target, node))).await?;
-        Ok(Barrier::Nodes(nodes))
+        try_join_all(schedulable_nodes.iter().map(|node| fault::cordon_node(target, node))).await?;
+        Ok(Barrier::Nodes(schedulable_nodes))
     }
 
-    /// Frozen servers cannot hand over in a preStop hook or at SIGTERM, just as crashed ones
-    /// cannot.
+    /// Freezes the members. Like crashed servers, they then cannot hand over in a preStop hook or
+    /// on SIGTERM.
     async fn freeze_all(&self, members: &[Member]) -> std::result::Result<(), FaultError> {
         let containers: Vec<_> =
             members.iter().map(|member| self.deployment.container(member)).collect();
-        try_join_all(containers.iter().map(|container| fault::freeze(self.target(), container)))
-            .await
-            .map(drop)
+        let freezes = containers.iter().map(|container| fault::freeze(self.target(), container));
+        try_join_all(freezes).await?;
+        Ok(())
     }
 
-    async fn keep_away(&self, members: &[Member], barrier: Barrier, how: Deletion) -> Result {
-        let stays = matches!(barrier, Barrier::Frozen);
+    /// Records the lasting fault and deletes the pods, unless they have to stay frozen.
+    async fn keep_away(&self, members: &[Member], barrier: Barrier, deletion: Deletion) -> Result {
+        let stays_frozen = matches!(barrier, Barrier::Frozen);
         self.hold(members, Lasting::Away(barrier));
-        if stays { Ok(()) } else { self.delete(members, how).await }
+        if stays_frozen { Ok(()) } else { self.delete(members, deletion).await }
     }
+}
+
+fn has_liveness_probe(pod: &Value) -> bool {
+    json::list(pod, "/spec/containers")
+        .iter()
+        .any(|container| !container["livenessProbe"].is_null())
+}
+
+/// Whether Docker chooses the address of this Compose service.
+fn has_dynamic_address(service: &Object) -> bool {
+    service.life().is_some_and(|life| life.wiring.address.is_none())
+}
+
+/// Whether the fault keeps this Compose container stopped.
+fn keeps_stopped(fault: &Lasting, container: &ContainerRef) -> bool {
+    matches!(fault, Lasting::Away(Barrier::Container(stopped)) if stopped == container)
 }

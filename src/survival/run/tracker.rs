@@ -1,5 +1,8 @@
-//! Follows every poll of a run: makes a fault of an action that turns out to hit Redis, and times
-//! each recovery.
+//! Follows every poll of a run, to time each recovery and to notice actions that disturb Redis.
+//!
+//! An action is a scenario step, such as a command or a procedure, whose effect is not known in
+//! advance. The tracker watches the latest action. If the polls show that it has hit Redis, the
+//! action is recorded as a fault.
 
 use super::{Goal, Run};
 use crate::{
@@ -7,60 +10,80 @@ use crate::{
     survival::{
         Result,
         effect::{Effect, EffectWatch, Recovery, has_ended},
-        observation::Fault,
+        observation::{Fault, Observation},
         view::{Member, View},
     },
 };
 use std::time::{Duration, Instant};
 
 /// A command such as `CLUSTER FAILOVER` is answered at once, and takes effect within this time.
-const LATE_EFFECT: Duration = Duration::from_secs(2);
+const MAX_EFFECT_DELAY: Duration = Duration::from_secs(2);
 
-/// What the polls have shown since the last fault or healing.
+/// When the deployment recovered, by several measures, since the last fault or healing.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Health {
-    /// For [`Goal::Ready`].
+    /// The deployment meets [`Goal::Ready`].
     pub(crate) ready: Recovery,
-    /// For [`Goal::Recovered`].
+    /// The deployment meets [`Goal::Recovered`].
     pub(crate) recovered: Recovery,
-    /// Each shard has a master that accepts writes, and that no fault holds.
+    /// Each shard has a master that accepts writes and is not under a lasting fault.
     pub(crate) writable: Recovery,
     /// Each shard has a ready master that answers.
     pub(crate) reachable: Recovery,
+    /// When the last fault was healed.
     pub(crate) healed: Option<Instant>,
 }
 
 /// A step that may or may not hit Redis.
-struct Action {
+struct WatchedAction {
     step: usize,
-    what: String,
-    /// It may be meant to restart Redis. A restart after any other is a finding, unless a check
-    /// takes it for its fault.
-    may_be_meant: bool,
+    description: String,
+    /// Whether the step may be meant to restart Redis. A restart after any other step is a finding,
+    /// unless a check takes that step as its fault.
+    may_intend_restart: bool,
     watch: EffectWatch,
-    /// Its index among the faults of the observation, once it is one.
-    fault: Option<usize>,
-    returned: Option<Instant>,
+    /// The index among the faults of the observation, once the action counts as a fault.
+    fault_index: Option<usize>,
+    /// When the step ended. `None` while it runs.
+    ended_at: Option<Instant>,
+}
+
+impl WatchedAction {
+    /// Whether the step may be meant to restart Redis, and ended so recently that its effect may
+    /// still come.
+    fn may_still_take_effect(&self) -> bool {
+        self.may_intend_restart
+            && self.ended_at.is_some_and(|ended_at| ended_at.elapsed() < MAX_EFFECT_DELAY)
+    }
+
+    /// Whether the step is not meant to restart Redis, and had no effect in the time that an effect
+    /// may take.
+    fn has_proved_harmless(&self, now: Instant) -> bool {
+        let has_effect = self.watch.effect.began.is_some() || self.fault_index.is_some();
+        let is_over = self.ended_at.is_some_and(|ended_at| now > ended_at + MAX_EFFECT_DELAY);
+        !self.may_intend_restart && !has_effect && is_over
+    }
 }
 
 #[derive(Default)]
 pub(crate) struct Tracker {
     pub(crate) health: Health,
-    /// When the latest injected fault took effect, until a scenario takes it for its record.
+    /// When the latest injected fault took effect. A scenario takes the value for its record.
     pub(crate) injected: Option<Instant>,
     /// The pods that ran on a node when it was stopped. Their unsynced writes stayed in the page
     /// cache.
     pub(crate) on_stopped_nodes: Vec<String>,
-    /// The container of a Redis in a Compose project was stopped, so that its name did not resolve.
+    /// Whether a Redis container of a Compose project was stopped, so that its name did not
+    /// resolve.
     pub(super) has_stopped_a_redis: bool,
     /// Whether the containers of a Compose project kept their addresses over `down` and `up`.
-    /// `None` before that.
+    /// `None` if there was no `down`.
     pub(super) kept_addresses: Option<bool>,
-    action: Option<Action>,
+    action: Option<WatchedAction>,
 }
 
 impl Tracker {
-    /// Later changes are those of this fault, and not of an earlier action.
+    /// Attributes all later changes to a new injected fault, and not to an earlier action.
     pub(super) fn begin_injected_fault(&mut self) {
         self.health = Health::default();
         self.injected = Some(Instant::now());
@@ -72,10 +95,10 @@ impl Tracker {
         self.action = None;
     }
 
-    /// The step of the watched action has ended.
+    /// Records that the step of the watched action has ended.
     pub(crate) fn end_step(&mut self) {
         if let Some(action) = &mut self.action {
-            action.returned.get_or_insert_with(Instant::now);
+            action.ended_at.get_or_insert_with(Instant::now);
         }
     }
 
@@ -83,120 +106,130 @@ impl Tracker {
         self.action = None;
     }
 
-    /// Whether the watched action has had any effect, perhaps only that a server does not answer.
+    /// Whether the watched action has had any effect, even if only that a server does not answer.
     pub(crate) fn is_disturbed(&self) -> bool {
         self.action.as_ref().is_some_and(|action| action.watch.effect.began.is_some())
     }
 
-    /// The step and the effect of the watched action, if it is a fault.
+    /// Returns the step and the effect of the watched action, if the action counts as a fault.
     pub(crate) fn watched_fault(&self) -> Option<(usize, Effect)> {
-        let action = self.action.as_ref().filter(|action| action.fault.is_some())?;
+        let action = self.action.as_ref().filter(|action| action.fault_index.is_some())?;
         Some((action.step, action.watch.effect.clone()))
     }
 }
 
-/// Compares later polls with the last one. An earlier action whose effect is still under way stays
-/// the watched one.
-pub(crate) fn watch_action(run: &Run, step: usize, what: &str, may_be_meant: bool) {
+/// Starts to watch a step: later polls are compared with the latest poll. If the effect of an
+/// earlier action is still under way, that action stays the watched one.
+pub(crate) fn watch_action(run: &Run, step: usize, description: &str, may_intend_restart: bool) {
     let mut tracker = run.tracker.borrow_mut();
-    let is_healthy = tracker.health.recovered.held_since.is_some() && !run.has_lasting_fault();
-    if tracker.is_disturbed() && !is_healthy && !run.has_lasting_fault() {
+    let has_recovered = tracker.health.recovered.held_since.is_some();
+    let has_lasting_fault = run.has_lasting_fault();
+    let is_recovering = tracker.is_disturbed() && !has_recovered;
+    if is_recovering && !has_lasting_fault {
         return;
     }
 
-    let is_pending = |action: &Action| {
-        action.may_be_meant
-            && action.returned.is_some_and(|returned| returned.elapsed() < LATE_EFFECT)
-    };
-    if !may_be_meant && tracker.action.as_ref().is_some_and(is_pending) {
+    let expects_effect = tracker.action.as_ref().is_some_and(WatchedAction::may_still_take_effect);
+    if expects_effect && !may_intend_restart {
         return;
     }
 
-    let watch = EffectWatch::new(run.view(), is_healthy, Instant::now());
-    tracker.action = Some(Action {
+    let is_healthy = has_recovered && !has_lasting_fault;
+    tracker.action = Some(WatchedAction {
         step,
-        what: what.to_owned(),
-        may_be_meant,
-        watch,
-        fault: None,
-        returned: None,
+        description: description.to_owned(),
+        may_intend_restart,
+        watch: EffectWatch::new(run.view(), is_healthy, Instant::now()),
+        fault_index: None,
+        ended_at: None,
     });
 }
 
-/// Waits for a late effect of the watched action, and counts it as a fault if it has disturbed
-/// Redis.
+/// Waits for a late effect of the watched action, and counts the action as a fault if it has
+/// disturbed Redis.
 pub(crate) async fn await_effect(run: &Run) -> Result {
-    let action =
-        run.tracker.borrow().action.as_ref().map(|action| (action.may_be_meant, action.returned));
-    let Some((may_be_meant, returned)) = action else { return Ok(()) };
-    if !may_be_meant && run.has_faults() {
+    let (may_intend_restart, ended_at) = match &run.tracker.borrow().action {
+        Some(action) => (action.may_intend_restart, action.ended_at),
+        None => return Ok(()),
+    };
+    if !may_intend_restart && run.has_faults() {
         return Ok(());
     }
 
-    let until = returned.unwrap_or_else(Instant::now) + LATE_EFFECT;
+    let until = ended_at.unwrap_or_else(Instant::now) + MAX_EFFECT_DELAY;
     run.watch(async |_| {
-        let left = until.saturating_duration_since(Instant::now());
-        let is_known = !may_be_meant || left.is_zero() || run.tracker.borrow().is_disturbed();
-        Ok(if is_known {
-            Poll::Ready(())
-        } else {
-            Poll::Pending("the last step to take effect".into(), left)
-        })
+        let time_left = until.saturating_duration_since(Instant::now());
+        let may_wait = may_intend_restart && !time_left.is_zero();
+        if may_wait && !run.tracker.borrow().is_disturbed() {
+            return Ok(Poll::Pending("the last step to take effect".into(), time_left));
+        }
+        Ok(Poll::Ready(()))
     })
     .await?;
 
-    // A Redis that has shut down is only silent until it is started again.
+    // A Redis that has shut down only appears silent until it is started again.
     if run.tracker.borrow().is_disturbed() {
         count_as_fault(run);
     }
     Ok(())
 }
 
-/// Adds the watched action to the faults of the observation. Until polls show its victims, it
-/// counts as aimed at the master.
+/// Adds the watched action to the faults of the observation, or updates its victims if it is
+/// already there.
 pub(crate) fn count_as_fault(run: &Run) {
     let mut tracker = run.tracker.borrow_mut();
     let Some(action) = &mut tracker.action else { return };
-    let EffectWatch { effect, before, .. } = &action.watch;
     let mut observation = run.observation.borrow_mut();
 
-    if action.fault.is_none() {
-        let master = before
-            .master(run.shards.borrow()[0].slot)
-            .map_or_else(|| run.master().pod, |master| master.pod.clone());
-        let pods = if effect.pods.is_empty() { vec![master.clone()] } else { Vec::new() };
-        let position = observation.views.partition_point(|view| view.at_ms <= before.at_ms);
-        observation.views.insert(position, before.clone());
-        observation.after = None;
-        action.fault = Some(observation.faults.len());
-        observation.faults.push(Fault {
-            at_ms: before.at_ms + 1,
-            what: action.what.clone(),
-            pods,
-            master,
-            ..Fault::default()
-        });
+    if action.fault_index.is_none() {
+        action.fault_index = Some(observation.faults.len());
+        push_fault(run, action, &mut observation);
     }
 
-    if let Some(fault) = action.fault.and_then(|index| observation.faults.get_mut(index)) {
-        fault.pods.extend(effect.pods.iter().cloned());
+    if let Some(index) = action.fault_index
+        && let Some(fault) = observation.faults.get_mut(index)
+    {
+        fault.pods.extend(action.watch.effect.pods.iter().cloned());
         fault.pods.sort();
         fault.pods.dedup();
     }
 }
 
-/// Takes in the poll that began `at` this time.
+/// Adds the action to the observation as a new fault, with the last poll before its effect. Until
+/// polls show its victims, the fault counts as aimed at the master.
+fn push_fault(run: &Run, action: &WatchedAction, observation: &mut Observation) {
+    let EffectWatch { effect, before, .. } = &action.watch;
+    let slot = run.shards.borrow()[0].slot;
+    let master = match before.master(slot) {
+        Some(master) => master.pod.clone(),
+        None => run.master().pod,
+    };
+    let pods = if effect.pods.is_empty() { vec![master.clone()] } else { Vec::new() };
+
+    let position = observation.views.partition_point(|view| view.at_ms <= before.at_ms);
+    observation.views.insert(position, before.clone());
+    observation.after = None;
+    observation.faults.push(Fault {
+        at_ms: before.at_ms + 1,
+        what: action.description.clone(),
+        pods,
+        master,
+        ..Fault::default()
+    });
+}
+
+/// Updates the watched action and the health from `view`, the result of a poll that began at `at`.
 pub(super) fn record_poll(run: &Run, previous: &View, view: &View, at: Instant) {
     let problems = view.problems(&run.expected);
     let meets = |goal| !problems.iter().any(|problem| run.counts_for(goal, problem));
-    // Cut links look healthy at first.
-    record_effect(run, view, at, meets(Goal::Recovered) && !run.has_lasting_fault());
+    // A deployment with cut links looks healthy at first.
+    let is_healthy = meets(Goal::Recovered) && !run.has_lasting_fault();
+    record_effect(run, view, at, is_healthy);
 
     let masters = run.masters(view);
     let is_reachable =
         masters.iter().all(|master| master.as_ref().is_some_and(|master| master.ready));
-    let is_writable =
-        masters.iter().all(|master| master.as_ref().is_some_and(|master| run.serves(master)));
+    let is_writable = run.all_masters_serve(&masters);
     let has_any_ended = previous.members.iter().any(|old| has_ended(old, view));
     let has_master_ended =
         previous.masters().any(|(old, _)| has_ended(old, view) && !run.is_held(old));
@@ -208,25 +241,28 @@ pub(super) fn record_poll(run: &Run, previous: &View, view: &View, at: Instant) 
     health.reachable.record(at, is_reachable, has_master_ended);
 }
 
+/// Updates the effect of the watched action from one poll.
 fn record_effect(run: &Run, view: &View, at: Instant, is_healthy: bool) {
     let mut tracker = run.tracker.borrow_mut();
     let Some(action) = &mut tracker.action else { return };
-    let was_disturbed = action.watch.effect.began.is_some();
-    let is_over =
-        !action.may_be_meant && action.returned.is_some_and(|returned| at > returned + LATE_EFFECT);
-    if is_over && !was_disturbed && action.fault.is_none() {
+    if action.has_proved_harmless(at) {
         tracker.action = None;
         return;
     }
 
+    let was_disturbed = action.watch.effect.began.is_some();
     action.watch.record(view, at, is_healthy, |member| run.is_held(member));
-    let has_victims = action.may_be_meant && !action.watch.effect.pods.is_empty();
-    if action.may_be_meant && tracker.is_disturbed() && !was_disturbed {
+    if !action.may_intend_restart {
+        return;
+    }
+
+    let has_victims = !action.watch.effect.pods.is_empty();
+    if tracker.is_disturbed() && !was_disturbed {
         tracker.health = Health::default();
     }
     drop(tracker);
 
-    // The rules excuse a restart that a fault explains, and must still report an OOM kill.
+    // The rules excuse a restart that a fault explains, but they must still report an OOM kill.
     if has_victims && !view.members.iter().any(was_oom_killed) {
         count_as_fault(run);
     }

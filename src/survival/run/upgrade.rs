@@ -1,5 +1,7 @@
-//! Moves a run to other manifests and back. Each version has a `Run` of its own; the data and the
-//! clients pass from one to the next.
+//! Upgrades a running deployment to other manifests, and rolls it back.
+//!
+//! Each version of the manifests has a [`Run`] of its own. The shards, with their data and their
+//! clients, pass from one run to the next.
 
 use super::{Plan, Run, apply::Update, group, open_logins};
 use crate::{
@@ -9,17 +11,17 @@ use crate::{
         Error, Result,
         deadline::Progress,
         fault::Deletion,
-        observation::{Observation, Settling, Upgrade},
+        observation::{Observation, OpenLogin, Settling, Upgrade},
         result::Rollback,
-        view::{Member, Problem, ProblemKind},
+        view::{Member, Problem, ProblemKind, View},
     },
 };
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, slice};
 
 impl Run {
-    /// Rolls the plan out while clients write. Unless the API server refuses it,
-    /// [`Self::successor`] then has the run that goes on.
+    /// Rolls the plan out while clients write. Afterwards [`Self::successor`] holds the run of the
+    /// new manifests, unless the API server refused the update.
     pub(in crate::survival) async fn upgrade(&self, mut plan: Plan) -> Result {
         let update = self.apply(&mut plan).await?;
         let mut upgrade = Upgrade {
@@ -33,50 +35,15 @@ impl Run {
             self.skip("the API server refuses the update".into());
             return Ok(());
         }
-        needs_no_real_image(&self.plan, &plan)?;
+        ensure_stand_ins_suffice(&self.plan, &plan)?;
+
         let mut next = self.replace_pods(plan, &update).await?;
-        let mut after = next.observation.get_mut().before.clone();
+        let after = next.await_upgraded_deployment(self).await?;
         if after.problems.is_empty() {
-            next.await_new_jobs(&self.plan).await?;
+            upgrade.open_logins = next.open_logins_added_since(self, &after.view).await?;
         }
-        next.observation.get_mut().before.problems =
-            self.observation.borrow().before.problems.clone();
-        if after.problems.is_empty() && next.masters(&after.view).iter().all(Option::is_some) {
-            next.route.replace(Some(next.choose_route(&after.view).await?));
-            after = next
-                .settle(&mut next.progress(), next.steady_ms(), |problem| next.is_new(problem))
-                .await?;
-        }
-        if after.problems.is_empty() {
-            upgrade.open_logins = Box::pin(open_logins::find(&next, &after.view)).await?;
-            let known = &self.observation.borrow().open_logins;
-            upgrade.open_logins.retain(|new| {
-                known.iter().all(|old| old.unanswered.is_some() || !old.is_like(new))
-            });
-        }
-        let images = [&self.plan, &next.plan].map(Plan::image);
-        let has_stand_in = self.plan.applied.stand_ins.contains(&images[0])
-            || next.plan.applied.stand_ins.contains(&images[1]);
-        let (left_out, own) = (next.left_out(), next.observation.take());
-        let old = self.observation.take();
-        let version = |observation: &Observation| {
-            observation.shards.first().and_then(|shard| shard.version.clone())
-        };
-        upgrade.one_program = version(&own).filter(|new| {
-            has_stand_in && images[0] != images[1] && version(&old).as_ref() == Some(new)
-        });
-        (upgrade.images, upgrade.shards) = (images, own.shards);
-        let Observation { services, stuck_rollout, pulled, .. } = own;
-        next.observation.replace(Observation {
-            after: Some(after),
-            upgrade: Some(upgrade),
-            crashes: Vec::new(),
-            services,
-            stuck_rollout,
-            pulled,
-            left_out,
-            ..old
-        });
+
+        next.inherit_observation(self, upgrade, after);
         next.logs = self.logs.take();
         next.next.replace(Some(self.plan.clone()));
         next.tracker.get_mut().injected = self.tracker.borrow().injected;
@@ -84,8 +51,76 @@ impl Run {
         Ok(())
     }
 
-    /// After an upgrade, applies the old manifests again and records what is left of the data,
-    /// unless a tool would delete its claim.
+    /// Once the pods are replaced, waits for new Jobs, points the clients at the new deployment,
+    /// and waits until it is as healthy as the `previous` one was.
+    async fn await_upgraded_deployment(&mut self, previous: &Self) -> Result<Settling> {
+        let rollout = self.observation.get_mut().before.clone();
+        let is_rolled_out = rollout.problems.is_empty();
+        if is_rolled_out {
+            self.await_new_jobs(&previous.plan).await?;
+        }
+
+        // A problem that the old manifests had too does not count as new.
+        let old_problems = previous.observation.borrow().before.problems.clone();
+        self.observation.get_mut().before.problems = old_problems;
+        if !is_rolled_out || self.masters(&rollout.view).iter().any(Option::is_none) {
+            return Ok(rollout);
+        }
+
+        let route = self.choose_route(&rollout.view).await?;
+        self.route.replace(Some(route));
+        self.settle(&mut self.progress(), self.steady_ms(), |problem| self.is_new(problem)).await
+    }
+
+    /// Returns the open logins of this run, without those that the `previous` run had too.
+    async fn open_logins_added_since(
+        &self,
+        previous: &Self,
+        view: &View,
+    ) -> Result<Vec<OpenLogin>> {
+        let mut logins = Box::pin(open_logins::find(self, view)).await?;
+        for old in &previous.observation.borrow().open_logins {
+            if old.unanswered.is_none() {
+                logins.retain(|new| !old.is_like(new));
+            }
+        }
+        Ok(logins)
+    }
+
+    /// Takes over the observation of the `previous` run, and completes it with the outcome of the
+    /// upgrade.
+    fn inherit_observation(&self, previous: &Self, mut upgrade: Upgrade, after: Settling) {
+        let old_image = previous.plan.image();
+        let new_image = self.plan.image();
+        let has_stand_in = previous.plan.applied.stand_ins.contains(&old_image)
+            || self.plan.applied.stand_ins.contains(&new_image);
+        let left_out = self.left_out();
+        let new = self.observation.take();
+        let old = previous.observation.take();
+
+        let ran_same_version = redis_version(&old) == redis_version(&new);
+        if has_stand_in && old_image != new_image && ran_same_version {
+            upgrade.one_program = redis_version(&new);
+        }
+        upgrade.images = [old_image, new_image];
+        upgrade.shards = new.shards;
+
+        self.observation.replace(Observation {
+            after: Some(after),
+            upgrade: Some(upgrade),
+            crashes: Vec::new(),
+            services: new.services,
+            stuck_rollout: new.stuck_rollout,
+            pulled: new.pulled,
+            left_out,
+            ..old
+        });
+    }
+
+    /// After an upgrade, applies the old manifests again and records how much data is left.
+    ///
+    /// `claim_deletion` says why a deployment tool would delete the old claim. If it is set, it is
+    /// recorded and nothing is rolled back.
     pub(crate) async fn roll_back(&self, claim_deletion: Option<String>) -> Result {
         if claim_deletion.is_some() {
             if let Some(upgrade) = &mut self.observation.borrow_mut().upgrade {
@@ -94,232 +129,294 @@ impl Run {
             return Ok(());
         }
 
+        let Some(mut old_plan) = self.next.take() else { return Ok(()) };
         // Pods that a stuck rollout never replaced need no rollback.
-        let is_stuck =
-            self.view().members.iter().any(|member| self.deployment.outdated.contains(&member.uid));
-        let Some(mut plan) =
-            self.next.take().filter(|_| !is_stuck && self.observation.borrow().upgrade.is_some())
-        else {
+        let is_stuck = self.view().members.iter().any(|member| self.runs_old_manifests(member));
+        if is_stuck || self.observation.borrow().upgrade.is_none() {
             return Ok(());
+        }
+
+        let view_count = self.observation.borrow().views.len();
+        let update = self.apply(&mut old_plan).await?;
+        let rollback = if update.replaced.is_empty()
+            && let Some(refused) = update.refused.first()
+        {
+            let failure = format!("the API server refuses {}: {}", refused.object, refused.reason);
+            Rollback { lost: 0, failure: Some(failure) }
+        } else {
+            let rolled_back = self.replace_pods(old_plan, &update).await?;
+            rolled_back.read_after_rollback().await?
         };
-        let views = self.observation.borrow().views.len();
-        let update = self.apply(&mut plan).await?;
-        let rollback = match update.refused.first().filter(|_| update.replaced.is_empty()) {
-            Some(refused) => Rollback {
-                lost: 0,
-                failure: Some(format!(
-                    "the API server refuses {}: {}",
-                    refused.object, refused.reason
-                )),
-            },
-            None => self.replace_pods(plan, &update).await?.read_after_rollback().await?,
-        };
+
         let mut observation = self.observation.borrow_mut();
-        observation.views.truncate(views);
+        observation.views.truncate(view_count);
         observation.upgrade.get_or_insert_default().rollback = Some(rollback);
         Ok(())
     }
 
+    /// Counts the writes from before the upgrade that are missing after the rollback.
     async fn read_after_rollback(&self) -> Result<Rollback> {
-        let (settled, mut rollback) =
-            (self.observation.borrow().before.clone(), Rollback::default());
-        rollback.failure = settled.problems.first().map(|problem| problem.text.clone());
-        for (index, master) in self
-            .masters(&settled.view)
-            .into_iter()
-            .enumerate()
-            .filter(|_| settled.problems.is_empty())
-        {
-            match master {
-                Some(master) => rollback.lost += self.read_earlier(index, &master).await?.0.lost,
-                None => rollback.failure = Some(format!("a master is missing: {}", settled.view)),
-            }
+        let settled = self.observation.borrow().before.clone();
+        let masters = self.masters(&settled.view);
+        if let Some(problem) = settled.problems.first() {
+            return Ok(Rollback { lost: 0, failure: Some(problem.text.clone()) });
+        }
+
+        let mut rollback = Rollback::default();
+        for (index, master) in masters.into_iter().enumerate() {
+            let Some(master) = master else {
+                rollback.failure = Some(format!("a master is missing: {}", settled.view));
+                continue;
+            };
+            let (read_back, _) = self.read_earlier(index, &master).await?;
+            rollback.lost += read_back.lost;
         }
         Ok(rollback)
     }
 
-    /// Waits for the pods of the applied plan, and returns its run with this run's shards. Its
-    /// `before` is how they settled.
+    /// Waits for the pods of the applied plan, and returns the plan's run with this run's shards.
+    /// In the observation of that run, `before` says how the new pods settled.
     async fn replace_pods(&self, plan: Plan, update: &Update) -> Result<Self> {
         if let Some(image) = plan.missing_image(&plan.redis.server.id) {
             return Err(Error::Untested(format!("the image {image} is not available")));
         }
-        let is_replaced = |member: &Member| update.replaced.contains(&member.workload);
-        let old: Vec<Member> = self.view().members.into_iter().filter(is_replaced).collect();
-        // A StatefulSet does not replace a pod that is not ready; an administrator deletes it.
-        let broken: Vec<Member> = old.iter().filter(|member| !member.ready).cloned().collect();
-        for member in &broken {
-            if self
-                .target()
-                .get(&self.deployment.key(member))
-                .await?
-                .is_some_and(|live| live["metadata"]["uid"] == member.uid.as_str())
-            {
-                self.target().delete(&self.deployment.key(member), None).await?;
+
+        let mut old_members = self.view().members;
+        old_members.retain(|member| update.replaced.contains(&member.workload));
+        self.delete_unready_old_pods(&old_members).await?;
+
+        let mut next = self.new_successor(plan, &old_members);
+        let settled = self.during(Box::pin(next.take_over(self, &old_members, update))).await?;
+        next.expected.masters = Some(settled.view.masters().count());
+        next.find_shards(&settled.view).await?;
+
+        self.route.take();
+        next.inherit_shards(self);
+        // Each shard has to find its new master now: until `before` is set, every pod counts as a
+        // replacement.
+        next.masters(&settled.view);
+        next.writers.set(self.writers.get());
+        next.chosen.set(self.chosen.get());
+        next.observation.get_mut().before = settled;
+        Ok(next)
+    }
+
+    /// Deletes the pods that are not ready, as an administrator would: a StatefulSet does not
+    /// replace them.
+    async fn delete_unready_old_pods(&self, old_members: &[Member]) -> Result {
+        for member in old_members.iter().filter(|member| !member.ready) {
+            let key = self.deployment.key(member);
+            let live_pod = self.target().get(&key).await?;
+            if live_pod.is_some_and(|pod| pod["metadata"]["uid"] == member.uid.as_str()) {
+                self.target().delete(&key, None).await?;
             }
         }
-        let deployment = self.deployment.successor(
-            group::servers(&plan),
-            old.iter().map(|member| member.uid.clone()).collect(),
-        );
+        Ok(())
+    }
+
+    /// Creates the run of another plan, with the clock and the timeouts of this run.
+    fn new_successor(&self, plan: Plan, old_members: &[Member]) -> Self {
+        let outdated = old_members.iter().map(|member| member.uid.clone()).collect();
+        let deployment = self.deployment.successor(group::servers(&plan), outdated);
         let mut next = Self {
             began: self.began,
             heartbeat: self.heartbeat.clone(),
             ..Self::new(plan, deployment)
         };
-        (next.timeouts.detection, next.timeouts.replication) =
-            (self.timeouts.detection, self.timeouts.replication);
+        next.timeouts.detection = self.timeouts.detection;
+        next.timeouts.replication = self.timeouts.replication;
         next.expected.unready_replicas = self.expected.unready_replicas;
-        let before = self.during(Box::pin(next.take_over(self, &old, update))).await?;
-        next.expected.masters = Some(before.view.masters().count());
-        next.find_shards(&before.view).await?;
-        self.route.take();
-        let found = next.shards.replace(self.shards.take());
-        for shard in next
-            .shards
-            .get_mut()
-            .iter_mut()
-            .filter(|shard| found.iter().all(|new| new.monitor != shard.monitor))
-        {
-            shard.monitor = found.first().and_then(|new| new.monitor.clone());
-        }
-        // Until `before` is set, every pod counts as a replacement.
-        next.masters(&before.view);
-        next.writers.set(self.writers.get());
-        next.chosen.set(self.chosen.get());
-        next.observation.get_mut().before = before;
-        Ok(next)
+        next
     }
 
-    /// Waits until the `old` pods of the `previous` run are gone and the new ones have settled, or
-    /// cannot.
+    /// Replaces the shards of this run with those of the `previous` run. A shard whose Sentinel
+    /// master name no longer exists gets the name of the first new shard.
+    fn inherit_shards(&mut self, previous: &Self) {
+        let new_shards = self.shards.replace(previous.shards.take());
+        for shard in self.shards.get_mut() {
+            if new_shards.iter().all(|new| new.monitor != shard.monitor) {
+                shard.monitor = new_shards.first().and_then(|new| new.monitor.clone());
+            }
+        }
+    }
+
+    /// Waits until the old pods of the `previous` run are gone and the new pods have settled. If
+    /// they cannot, the result holds the problems.
     async fn take_over(
         &mut self,
         previous: &Self,
-        old: &[Member],
+        old_members: &[Member],
         update: &Update,
     ) -> Result<Settling> {
         self.expect_pods().await?;
-        let (began, outdated) = (self.deployment.now_ms(), self.deployment.outdated.clone());
-        let is_of_new_pod = |problem: &Problem, run: &Self| {
-            let is_old = run
-                .view()
-                .members
-                .iter()
-                .any(|member| member.pod == problem.pod && outdated.contains(&member.uid));
-            problem.kind.is_of_a_pod() && !is_old && previous.is_new(problem)
-        };
-        for member in old.iter().rev() {
-            let live = self
-                .target()
-                .get(&previous.deployment.server(member)?.role.id.workload)
-                .await?
-                .unwrap_or_default();
-            // The controller of a pod with a blocked sidecar would wait for it for ever.
-            let is_manual = if self.plan.resource().is_some() {
-                update.restarted.contains(&member.workload)
-            } else {
-                live["spec"]["updateStrategy"]["type"] == "OnDelete"
-            } || member.blocked_sidecar.is_some();
-            if is_manual && self.poll().await?.members.iter().any(|now| now.uid == member.uid) {
-                self.delete(std::slice::from_ref(member), Deletion::InOrder).await?;
-                let settled = self
-                    .settle(&mut self.progress(), 0, |problem| is_of_new_pod(problem, self))
-                    .await?;
-                if !settled.problems.is_empty() {
-                    return Ok(settled);
-                }
-            }
+        let began = self.deployment.now_ms();
+        if let Some(failed) = self.roll_out_by_hand(previous, old_members, update).await? {
+            return Ok(failed);
         }
-        let mut left = self.poll().await?.members;
-        left.retain(|member| outdated.contains(&member.uid));
-        if let Some(stuck) =
-            self.await_rollout(&left, |member| update.replaced.contains(&member.workload)).await?
-        {
+
+        let mut remaining = self.poll().await?.members;
+        remaining.retain(|member| self.runs_old_manifests(member));
+        let is_replaced = |member: &Member| update.replaced.contains(&member.workload);
+        let stuck = self.await_rollout(&remaining, is_replaced).await?;
+        if let Some(stuck) = stuck {
             let view = self.view();
-            left.retain(|member| view.members.iter().any(|now| now.uid == member.uid));
+            remaining.retain(|member| has_pod_of(&view, member));
             if !stuck.reason.contains("Multi-Attach") {
                 let mut problems = view.problems(&self.expected);
-                problems.retain(|problem| is_of_new_pod(problem, self));
-                if problems.is_empty() {
-                    problems
-                        .extend(left.first().map(|member| {
-                            Problem::of(ProblemKind::NotReady, member, stuck.reason)
-                        }));
+                problems.retain(|problem| self.is_problem_of_new_pod(previous, problem));
+                if problems.is_empty()
+                    && let Some(member) = remaining.first()
+                {
+                    problems.push(Problem::of(ProblemKind::NotReady, member, stuck.reason));
                 }
                 return Ok(Settling { waited_ms: view.at_ms - began, view, problems });
             }
+
+            // A new pod waits for a volume that an old pod still has.
             self.observation.get_mut().stuck_rollout = Some(stuck.reason);
-            self.release_volumes(previous, &left).await?;
+            self.release_volumes(previous, &remaining).await?;
         }
-        let mut progress = Progress::at_start(&self.timeouts);
-        progress.advanced_ms = self.deployment.now_ms();
-        self.settle(&mut progress, 0, |problem| {
-            problem.kind.is_of_a_pod() && previous.is_new(problem)
-        })
-        .await?;
-        self.drop_unrelated()?;
-        self.expect_pods().await?;
-        self.expected.unready_replicas = self.view().has_only_master_ready();
-        let settled = self.settle(&mut progress, 0, |problem| previous.is_new(problem)).await?;
+
+        let settled = self.settle_new_pods(previous).await?;
         Ok(Settling { waited_ms: settled.view.at_ms - began, ..settled })
     }
 
-    /// Scales the workloads of the `old` pods to zero and back. A pod that is only deleted comes
+    /// Deletes the old pods that no controller would replace, one at a time and the last pod first.
+    /// Returns the failed wait if a replacement does not come up, and otherwise `None`.
+    async fn roll_out_by_hand(
+        &self,
+        previous: &Self,
+        old_members: &[Member],
+        update: &Update,
+    ) -> Result<Option<Settling>> {
+        for member in old_members.iter().rev() {
+            let workload = &previous.deployment.server(member)?.role.id.workload;
+            let live_workload = self.target().get(workload).await?.unwrap_or_default();
+            let is_updated_by_hand = if self.plan.resource().is_some() {
+                update.restarted.contains(&member.workload)
+            } else {
+                live_workload["spec"]["updateStrategy"]["type"] == "OnDelete"
+            };
+            // The controller of a pod with a blocked sidecar would wait for it forever.
+            let needs_deletion = is_updated_by_hand || member.blocked_sidecar.is_some();
+            if !needs_deletion || !has_pod_of(&self.poll().await?, member) {
+                continue;
+            }
+
+            self.delete(slice::from_ref(member), Deletion::InOrder).await?;
+            let counts = |problem: &Problem| self.is_problem_of_new_pod(previous, problem);
+            let settled = self.settle(&mut self.progress(), 0, counts).await?;
+            if !settled.problems.is_empty() {
+                return Ok(Some(settled));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits first for the new pods, and then until the deployment has no problem that the
+    /// `previous` one did not have.
+    async fn settle_new_pods(&mut self, previous: &Self) -> Result<Settling> {
+        let mut progress = Progress::at_start(&self.timeouts);
+        progress.advanced_ms = self.deployment.now_ms();
+        let is_new_pod_problem =
+            |problem: &Problem| problem.kind.is_of_a_pod() && previous.is_new(problem);
+        self.settle(&mut progress, 0, is_new_pod_problem).await?;
+
+        self.drop_unrelated()?;
+        self.expect_pods().await?;
+        self.expected.unready_replicas = self.view().has_only_master_ready();
+        self.settle(&mut progress, 0, |problem| previous.is_new(problem)).await
+    }
+
+    fn runs_old_manifests(&self, member: &Member) -> bool {
+        self.deployment.outdated.contains(&member.uid)
+    }
+
+    /// Whether a pod of the new manifests has this problem, and the `previous` run did not have it.
+    fn is_problem_of_new_pod(&self, previous: &Self, problem: &Problem) -> bool {
+        let members = self.view().members;
+        let is_in_old_pod = members
+            .iter()
+            .any(|member| member.pod == problem.pod && self.runs_old_manifests(member));
+        problem.kind.is_of_a_pod() && !is_in_old_pod && previous.is_new(problem)
+    }
+
+    /// Scales the workloads of the old pods to zero and back. A pod that is only deleted comes
     /// back, and may get the volume again.
-    async fn release_volumes(&self, previous: &Self, old: &[Member]) -> Result {
-        let mut scaled = BTreeSet::new();
-        for member in old.iter().filter(|member| scaled.insert(&member.workload)) {
+    async fn release_volumes(&self, previous: &Self, old_members: &[Member]) -> Result {
+        let mut scaled_workloads = BTreeSet::new();
+        for member in old_members {
+            if !scaled_workloads.insert(&member.workload) {
+                continue;
+            }
             let workload = &previous.deployment.server(member)?.role.id.workload;
             let Some(live) = self.target().get(workload).await? else { continue };
+
             self.target().patch(workload, &json!({ "spec": { "replicas": 0 } })).await?;
             let until = self.deployment.now_ms() + self.timeouts.start();
             self.watch(async |view| {
-                let is_left = view.at_ms < until
-                    && view.members.iter().any(|now| now.workload == member.workload);
-                Ok(if is_left {
-                    self.awaiting(format!("{workload} to release its volume"), until)
-                } else {
-                    Poll::Ready(())
-                })
+                let has_pods = view.members.iter().any(|other| other.workload == member.workload);
+                if has_pods && view.at_ms < until {
+                    return Ok(self.awaiting(format!("{workload} to release its volume"), until));
+                }
+                Ok(Poll::Ready(()))
             })
             .await?;
-            self.target()
-                .patch(workload, &json!({ "spec": { "replicas": live["spec"]["replicas"] } }))
-                .await?;
+
+            let scale_back = json!({ "spec": { "replicas": live["spec"]["replicas"] } });
+            self.target().patch(workload, &scale_back).await?;
         }
         Ok(())
     }
 }
 
-/// Fails if stand-ins would decide whether the new image reads the files of the old one.
-fn needs_no_real_image(old: &Plan, new: &Plan) -> Result {
-    let [writer, reader] = [old, new].map(|plan| ImageRef::parse(&plan.image()));
-    let (only, remark) = match (new.stand_in(), old.stand_in()) {
-        (Some(remark), _) | (_, Some(remark)) if writer.family() != reader.family() => {
+fn has_pod_of(view: &View, member: &Member) -> bool {
+    view.members.iter().any(|other| other.uid == member.uid)
+}
+
+/// Returns the version that the master of the first shard reported.
+fn redis_version(observation: &Observation) -> Option<String> {
+    observation.shards.first()?.version.clone()
+}
+
+/// Fails if stand-ins would decide whether the new image reads the files of the old image. A
+/// stand-in is another version of Redis that runs in place of an image.
+fn ensure_stand_ins_suffice(old: &Plan, new: &Plan) -> Result {
+    let writer = ImageRef::parse(&old.image());
+    let reader = ImageRef::parse(&new.image());
+    let [_, newest_writer_version] = writer.versions();
+    let [_, newest_reader_version] = reader.versions();
+    let changes_family = writer.family() != reader.family();
+    let is_downgrade = newest_reader_version < newest_writer_version;
+
+    let (needed_proof, remark) = match (new.stand_in_remark(), old.stand_in_remark()) {
+        (Some(remark), _) | (_, Some(remark)) if changes_family => {
             ("the images themselves show whether one reads the data of the other", remark)
         }
-        (Some(remark), _) if reader.versions()[1] < writer.versions()[1] => {
+        (Some(remark), _) if is_downgrade => {
             ("the older Redis itself shows whether it reads the data", remark)
         }
         _ => return Ok(()),
     };
-    Err(Error::Untested(match reader.reads_files_of(&writer) {
+
+    let message = match reader.reads_files_of(&writer) {
         Some(Readable::Yes) => format!(
             "by their tags, {reader} reads the files of {writer}, but the images did not run; \
              {remark}"
         ),
-        _ => format!("only {only}; {remark}"),
-    }))
+        _ => format!("only {needed_proof}; {remark}"),
+    };
+    Err(Error::Untested(message))
 }
 
 impl Plan {
-    /// The remark that another version ran for the image of the Redis under test.
-    fn stand_in(&self) -> Option<&String> {
+    /// Returns the remark that another version ran in place of the image of the Redis under test.
+    /// Returns `None` if no other version ran.
+    fn stand_in_remark(&self) -> Option<&String> {
         self.applied.other_version(&self.image())
     }
 
-    /// The image of the Redis under test, as the manifests write it.
+    /// Returns the image of the Redis under test, as the manifests write it.
     fn image(&self) -> String {
         let id = &self.redis.server.id;
         self.set

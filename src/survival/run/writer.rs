@@ -1,4 +1,4 @@
-//! The client of one shard, and those that it has replaced.
+//! Tracks the client that writes to one shard, and the earlier clients that it has replaced.
 
 use crate::survival::{
     Error, Result,
@@ -7,51 +7,61 @@ use crate::survival::{
 use futures::future::join_all;
 use tokio::task::JoinHandle;
 
-/// A client without a stable address to connect to is replaced when pods get new ones.
+/// The clients of one shard. A client without a stable address to connect to is replaced when pods
+/// get new addresses.
 #[derive(Default)]
 pub(super) struct Writer {
+    /// The running client and the endpoint that it writes to.
     pub(super) current: Option<(Endpoint, Writing)>,
+    /// The tasks that stop the earlier clients and return their ledgers.
     pub(super) replaced: Vec<JoinHandle<std::result::Result<Ledger, TrafficError>>>,
-    /// When a poll last saw a new write, and that write.
+    /// The time in milliseconds at which a poll last saw a new write, and that write.
     pub(super) seen: Option<(u64, Write)>,
 }
 
 impl Writer {
-    /// Whether it has started and its latest write, if any, was acknowledged.
+    /// Whether a client is running and its latest write, if any, was acknowledged.
     pub(super) fn is_writing(&self) -> bool {
         self.current.is_some()
             && self.seen.as_ref().is_none_or(|(_, write)| write.is_acknowledged())
     }
 
+    /// Makes `next` the current client, and stops the previous client in the background.
     pub(super) fn replace(&mut self, next: Option<(Endpoint, Writing)>) {
-        self.replaced.extend(
-            std::mem::replace(&mut self.current, next).map(|(_, old)| tokio::spawn(old.stop())),
-        );
+        if let Some((_, previous)) = std::mem::replace(&mut self.current, next) {
+            self.replaced.push(tokio::spawn(previous.stop()));
+        }
     }
 
-    /// Keeps writing until all connections to the old pod have failed: an outage ends with a write
-    /// after its last failure.
+    /// Stops all clients, and returns their writes in the order in which they were sent.
     pub(super) async fn stop(mut self) -> Result<Ledger> {
-        let mut stopped = join_all(std::mem::take(&mut self.replaced)).await;
-        if let Some((_, writing)) = self.current.as_ref().filter(|_| self.is_writing()) {
+        // The current client keeps writing until all connections to the old pod have failed,
+        // because an outage only ends with a write after its last failure.
+        let mut results = join_all(std::mem::take(&mut self.replaced)).await;
+        if self.is_writing()
+            && let Some((_, writing)) = &self.current
+        {
             writing.settled(Limits::default().exchange()).await;
         }
         self.replace(None);
-        stopped.extend(join_all(self.replaced).await);
-        let mut all = Ledger::default();
-        for stopped in stopped {
-            let mut ledger = stopped
-                .map_err(|error| Error::Undecided(format!("a client did not stop: {error}")))??;
+        results.extend(join_all(self.replaced).await);
+
+        let mut merged = Ledger::default();
+        for result in results {
+            let stopped = result
+                .map_err(|error| Error::Undecided(format!("a client did not stop: {error}")))?;
+            let mut ledger = stopped?;
             if ledger.workloads.iter().any(|workload| !workload.complete) {
                 return Err(Error::Undecided("the client pod ended during the event".into()));
             }
+
             // A comparison expects an acknowledged write of each workload.
             if ledger.acknowledged() == 0 {
                 ledger.workloads.clear();
             }
-            all.extend(ledger);
+            merged.extend(ledger);
         }
-        all.writes.sort_by_key(|write| write.sent_unix_ns);
-        Ok(all)
+        merged.writes.sort_by_key(|write| write.sent_unix_ns);
+        Ok(merged)
     }
 }

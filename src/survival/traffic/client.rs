@@ -1,5 +1,7 @@
-//! The driver of one agent in a client pod: commands, loads, workloads, comparisons and HTTP, all
-//! through the pod's own network.
+//! Drives the agent in a client pod.
+//!
+//! Each method of [`Client`] sends one request to the agent: Redis commands, a load, a workload, a
+//! read-back or an HTTP request. The agent runs it through the pod's own network.
 
 use super::{
     Comparison, Endpoint, Ledger, TrafficError, Workload, Writing,
@@ -11,7 +13,7 @@ use super::{
         },
     },
     compare::compare,
-    link::{Link, Records},
+    link::{Link, Records, unexpected_record},
 };
 use crate::targets::{Attached, ContainerRef, Target};
 use std::{
@@ -22,16 +24,20 @@ use std::{
     time::Duration,
 };
 
-/// What a busy machine and a slow stream may add to any limit of the agent's own.
+/// The time that a busy machine and a slow stream may add to any of the agent's own limits.
 const GRACE: Duration = Duration::from_secs(10);
-/// For the whole of a load.
-const LOAD: Duration = Duration::from_secs(300);
+/// The time limit for a whole load or fill.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(300);
+/// The number of connections that share a load.
+const LOAD_CONNECTIONS: u32 = 4;
+/// The number of commands that a load sends on a connection before it reads the first reply.
+const LOAD_PIPELINE_DEPTH: u32 = 64;
 
-/// An agent in a client pod.
+/// A handle to the agent in a client pod.
 #[derive(Clone)]
 pub struct Client {
     pub(super) link: Arc<Link>,
-    /// Where it runs: hosts have names of its own there.
+    /// The target on which the agent runs. Hosts may have other names there.
     target: Option<Arc<dyn Target>>,
 }
 
@@ -42,33 +48,34 @@ impl fmt::Debug for Client {
 }
 
 impl Reply {
-    /// It is PONG.
+    /// Whether the reply is `PONG`.
     #[must_use]
     pub fn is_pong(&self) -> bool {
         self.text().as_deref() == Some("PONG")
     }
 
-    /// The text of a status or a string.
+    /// Returns the text of a status or string reply, or `None` for any other reply.
     #[must_use]
     pub fn text(&self) -> Option<String> {
         if let Answer::Value(value) = &self.answer { value.text() } else { None }
     }
 
-    /// The server's certificate is of nobody who is trusted, or has another name; no waiting fixes
-    /// that.
+    /// Whether the server's certificate has an untrusted issuer or the wrong name. Waiting does not
+    /// fix that.
     #[must_use]
     pub fn is_distrusted(&self) -> bool {
         matches!(&self.answer, Answer::Refused(reason) if reason.contains(DISTRUSTED))
     }
 
-    /// The server, or the Sentinel that was asked for it, is in protected mode: it serves nobody of
-    /// another host.
+    /// Whether the server, or the Sentinel that was asked for it, is in protected mode and so
+    /// refuses clients from other hosts.
     #[must_use]
     pub fn is_denied(&self) -> bool {
         matches!(&self.answer, Answer::Refused(reason) if reason.contains("DENIED"))
     }
 
-    /// The client has met no server: its name was not found, or nobody took the connection in time.
+    /// Whether the client reached no server: the name did not resolve, or no connection was
+    /// accepted in time.
     #[must_use]
     pub fn connect_failed(&self) -> bool {
         matches!(&self.answer, Answer::Refused(reason) if connect_failed(reason))
@@ -80,7 +87,7 @@ impl Reply {
         self.connect_failed()
     }
 
-    /// The number.
+    /// Returns the value of an integer reply.
     #[must_use]
     pub fn number(&self) -> Option<i64> {
         if let Answer::Value(value) = &self.answer { value.int() } else { None }
@@ -100,30 +107,29 @@ impl fmt::Display for Reply {
 /// One HTTP/1.1 request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpRequest {
-    /// `GET`.
+    /// The method, such as `GET`.
     pub method: String,
-    /// `http://name:port/path`; nothing but `http` is spoken.
+    /// The URL, as `http://name:port/path`. Only `http` is supported.
     pub url: String,
-    /// Beside Host, Content-Length and Connection, and `Content-Type: application/json` where there
-    /// is a body.
+    /// Additional headers. `Host`, `Content-Length` and `Connection` are always sent. With a body,
+    /// `Content-Type` defaults to `application/json`.
     pub headers: Vec<(String, String)>,
     /// The body.
     pub body: Vec<u8>,
-    /// For the connection and for the whole answer.
+    /// The time limits for the connection and for the whole answer.
     pub limits: Limits,
 }
 
 impl Default for HttpRequest {
-    /// A GET of nothing, with ten seconds for the answer: longer than a server may wait for its
-    /// Redis.
+    /// A `GET` without a URL. Its time limit for the answer is longer than a server may wait for
+    /// its Redis.
     fn default() -> Self {
-        let limits = Limits::PATIENT;
         Self {
             method: "GET".into(),
             url: String::new(),
             headers: Vec::new(),
             body: Vec::new(),
-            limits,
+            limits: Limits::PATIENT,
         }
     }
 }
@@ -131,22 +137,22 @@ impl Default for HttpRequest {
 /// An HTTP answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpAnswer {
-    /// 200.
+    /// The status code, such as 200.
     pub status: u16,
-    /// Names in lower case.
+    /// The headers, with names in lower case.
     pub headers: Vec<(String, String)>,
-    /// The body, whole.
+    /// The complete body.
     pub body: Vec<u8>,
 }
 
-/// A client that has asked for much and reads nothing of it, until it is released.
+/// A connection that has requested many replies and reads none of them until it is released.
 #[derive(Debug)]
 pub struct Holding {
     client: Client,
     records: Records,
-    /// Bytes of replies that Redis itself keeps for this client, beside what the kernel has taken.
+    /// The bytes of replies that Redis buffers for this client, not counting the kernel's buffers.
     pub held: u64,
-    /// Why it is less than was asked for: Redis closed the connection, or died.
+    /// Why Redis buffers fewer bytes than requested: it closed the connection, or died.
     pub broke: Option<String>,
 }
 
@@ -160,7 +166,7 @@ impl Client {
         Self::within(target, &container).await
     }
 
-    /// Starts an agent in any container that has this program where client pods have it.
+    /// Starts an agent in any container that has this program at the same path as client pods.
     ///
     /// # Errors
     /// The agent does not start.
@@ -173,44 +179,50 @@ impl Client {
         Ok(Self { target: Some(target), ..Self::over(attached).await? })
     }
 
-    /// Takes an agent that was started already.
+    /// Connects to an agent that is already running.
     ///
     /// # Errors
-    /// It does not greet, or speaks another version.
+    /// The agent sends no greeting, or uses another protocol version.
     pub async fn over(attached: Attached) -> Result<Self, TrafficError> {
         Ok(Self { link: Arc::new(Link::open(attached).await?), target: None })
     }
 
-    /// Whether the agent can be asked no more: its pod or the way to it is gone.
+    /// Whether the agent takes no more requests, because its pod or the connection to it is gone.
     #[must_use]
     pub fn has_ended(&self) -> bool {
         self.link.has_ended()
     }
 
-    /// The endpoint under the name that it has for this client.
+    /// Converts the endpoint for the agent, with the host names that apply in the client pod.
     pub(super) fn seen(&self, endpoint: &Endpoint) -> Address {
         endpoint.address(&|host| self.host(host))
     }
 
-    fn url(&self, url: &str) -> String {
+    /// Replaces the host in the URL with the name that it has in the client pod.
+    fn translate_url(&self, url: &str) -> String {
         let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
-        let end = rest.find([':', '/', '?']).unwrap_or(rest.len());
-        format!("{scheme}://{}{}", self.host(&rest[..end]), &rest[end..])
+        let host_end = rest.find([':', '/', '?']).unwrap_or(rest.len());
+        let (host, after_host) = rest.split_at(host_end);
+        format!("{scheme}://{}{after_host}", self.host(host))
     }
 
+    /// Returns the name that a host has in the client pod.
     pub(super) fn host(&self, name: &str) -> String {
-        self.target.as_ref().map_or_else(|| name.to_owned(), |target| target.host(name))
+        match &self.target {
+            Some(target) => target.host(name),
+            None => name.to_owned(),
+        }
     }
 
-    /// One command on a connection of its own, with as much time as a loaded machine may need.
+    /// Sends one command on a new connection, with as much time as a busy machine may need.
     ///
     /// # Errors
-    /// The agent is gone; what Redis says is never an error here.
+    /// The agent is gone. An error from Redis is returned as a [`Reply`].
     pub async fn command(&self, endpoint: &Endpoint, args: &[&str]) -> Result<Reply, TrafficError> {
         self.command_within(endpoint, args, Limits::PATIENT).await
     }
 
-    /// The same with limits of its own.
+    /// Like [`Self::command`], with the given time limits.
     ///
     /// # Errors
     /// As [`Self::command`].
@@ -220,14 +232,12 @@ impl Client {
         args: &[&str],
         limits: Limits,
     ) -> Result<Reply, TrafficError> {
-        self.commands(endpoint, &[args], limits)
-            .await?
-            .pop()
-            .ok_or_else(|| unexpected("a command", &What::Done))
+        let mut replies = self.commands(endpoint, &[args], limits).await?;
+        replies.pop().ok_or_else(|| unexpected_record("a command", &What::Done))
     }
 
-    /// Several commands pipelined on one connection, with one reply each. A failed connection gives
-    /// the same failure for each.
+    /// Pipelines several commands on one connection, and returns one reply for each. If the
+    /// connection fails, each reply holds that failure.
     ///
     /// # Errors
     /// As [`Self::command`].
@@ -238,79 +248,62 @@ impl Client {
         limits: Limits,
     ) -> Result<Vec<Reply>, TrafficError> {
         let names: Vec<&str> = commands.iter().filter_map(|args| args.first().copied()).collect();
-        let encoded =
-            commands.iter().map(|args| args.iter().map(|&arg| arg.into()).collect()).collect();
+        let encoded = commands.iter().map(|args| encode_command(args)).collect();
         let op = Op::Commands { address: self.seen(endpoint), commands: encoded, limits };
-        self.replies(format!("{} at {endpoint}", names.join(", ")), op, commands.len(), limits)
-            .await
+        let mut records = self.link.ask(format!("{} at {endpoint}", names.join(", ")), op).await?;
+
+        let mut replies = Vec::new();
+        loop {
+            match records.within(limits.exchange() + GRACE).await? {
+                What::Reply(reply) => replies.push(reply),
+                What::Done if replies.len() == commands.len() => return Ok(replies),
+                other => return Err(records.unexpected(&other)),
+            }
+        }
     }
 
-    /// One command of a feature, with an outcome for each of its connections.
+    /// Sends one command of a feature file, and returns an outcome for each of its connections.
     pub(crate) async fn ask(
         &self,
         endpoint: &Endpoint,
         question: Question,
     ) -> Result<Vec<Outcome>, TrafficError> {
-        let count = question.connections;
+        let connections = question.connections;
         let limit = question.limits.exchange() + question.limits.answer() + GRACE;
-        let mut records = self
-            .link
-            .ask(
-                format!("a command at {endpoint}"),
-                Op::Ask { address: self.seen(endpoint), question },
-            )
-            .await?;
+        let op = Op::Ask { address: self.seen(endpoint), question };
+        let mut records = self.link.ask(format!("a command at {endpoint}"), op).await?;
+
         let mut outcomes = Vec::new();
         loop {
             match records.within(limit).await? {
                 What::Outcome { outcome } => outcomes.push(outcome),
-                What::Done if outcomes.len() == count => return Ok(outcomes),
+                What::Done if outcomes.len() == connections => return Ok(outcomes),
                 other => return Err(records.unexpected(&other)),
             }
         }
     }
 
-    async fn replies(
-        &self,
-        doing: String,
-        op: Op,
-        count: usize,
-        limits: Limits,
-    ) -> Result<Vec<Reply>, TrafficError> {
-        let (mut records, mut replies) = (self.link.ask(doing, op).await?, Vec::new());
-        loop {
-            match records.within(limits.exchange() + GRACE).await? {
-                What::Reply(reply) => replies.push(reply),
-                What::Done if replies.len() == count => return Ok(replies),
-                other => return Err(records.unexpected(&other)),
-            }
-        }
-    }
-
-    /// The same command over a range of numbers, many at once.
+    /// Sends the same command for each number of a range, pipelined on several connections.
     ///
     /// # Errors
-    /// The agent is gone, or the load is not through within its limit.
+    /// The agent is gone, or the load does not finish within its time limit.
     pub async fn load(&self, endpoint: &Endpoint, load: Load) -> Result<Tally, TrafficError> {
-        let doing = format!(
-            "{} for {}..{} at {endpoint}",
-            load.args.first().map_or("", String::as_str),
-            load.from,
-            load.to
-        );
-        // An answer may take long while Redis evicts or rewrites its file on a busy machine.
-        let (address, limits) = (self.seen(endpoint), Limits::PATIENT);
+        let command = load.args.first().map_or("", String::as_str);
+        let operation = format!("{command} for {}..{} at {endpoint}", load.from, load.to);
         let op = Op::Pipeline(Pipeline {
-            address,
+            address: self.seen(endpoint),
             load,
-            seed: seed(),
-            connections: 4,
-            depth: 64,
-            limits,
+            seed: random_seed(),
+            connections: LOAD_CONNECTIONS,
+            depth: LOAD_PIPELINE_DEPTH,
+            // An answer may take long while Redis evicts or rewrites its file on a busy machine.
+            limits: Limits::PATIENT,
         });
-        match self.link.ask(doing, op).await?.only(LOAD).await? {
+
+        let records = self.link.ask(operation, op).await?;
+        match records.only(LOAD_TIMEOUT).await? {
             What::Tally(tally) => Ok(tally),
-            other => Err(unexpected("a load", &other)),
+            other => Err(unexpected_record("a load", &other)),
         }
     }
 
@@ -329,17 +322,18 @@ impl Client {
             only_count,
             limits: Limits::PATIENT,
         };
-        match self.link.ask(format!("filling {endpoint}"), Op::Fill(fill)).await?.only(LOAD).await?
-        {
+
+        let records = self.link.ask(format!("filling {endpoint}"), Op::Fill(fill)).await?;
+        match records.only(LOAD_TIMEOUT).await? {
             What::Tally(tally) => Ok(tally),
-            other => Err(unexpected("a fill", &other)),
+            other => Err(unexpected_record("a fill", &other)),
         }
     }
 
-    /// Starts a workload, which then goes on in the pod.
+    /// Starts a workload, which then keeps running in the pod.
     ///
     /// # Errors
-    /// The agent is gone, or the workload has no place.
+    /// The agent is gone, or the workload names no keys to write to.
     pub async fn write(
         &self,
         endpoint: &Endpoint,
@@ -348,55 +342,42 @@ impl Client {
         if workload.places.is_empty() {
             return Err(TrafficError::Nowhere);
         }
-        let seed = seed();
-        let records = self
-            .link
-            .ask(
-                format!("writing to {endpoint}"),
-                Op::Write(workload.plan(self.seen(endpoint), seed)),
-            )
-            .await?;
+
+        let seed = random_seed();
+        let op = Op::Write(workload.plan(self.seen(endpoint), seed));
+        let records = self.link.ask(format!("writing to {endpoint}"), op).await?;
         Ok(Writing::start(self.clone(), records, workload, seed))
     }
 
-    /// Reads back every key of the ledger and holds it against what was acknowledged. The
-    /// endpoint's database is not used: the ledger's are.
+    /// Reads back every key of the ledger, and compares it with the acknowledged writes. The
+    /// databases come from the ledger, not from the endpoint.
     ///
     /// # Errors
-    /// Redis cannot be read, or nothing was acknowledged, so that nothing is proved.
+    /// Redis cannot be read, or no write was acknowledged, so that a comparison proves nothing.
     pub async fn compare(
         &self,
         ledger: &Ledger,
         endpoint: &Endpoint,
     ) -> Result<Comparison, TrafficError> {
         ledger.proves_something()?;
-        let mut databases: BTreeMap<u32, (BTreeSet<&str>, BTreeSet<String>)> = BTreeMap::new();
-        for write in &ledger.writes {
-            databases.entry(write.db).or_default().0.insert(&write.key);
-        }
-        for place in ledger.workloads.iter().flat_map(|planned| &planned.workload.places) {
-            databases.entry(place.db).or_default().1.insert(place.glob());
-        }
-        let wanted = databases.into_iter().map(|(db, (keys, globs))| Wanted {
-            db,
-            keys: keys.into_iter().map(ToOwned::to_owned).collect(),
-            matching: globs.into_iter().collect(),
-        });
+
+        let databases = keys_to_read(ledger);
         let limits = Limits::PATIENT;
-        let op = Op::ReadBack { address: self.seen(endpoint), databases: wanted.collect(), limits };
+        let op = Op::ReadBack { address: self.seen(endpoint), databases, limits };
         let mut records = self.link.ask(format!("reading back from {endpoint}"), op).await?;
-        let mut found = Vec::new();
+
+        let mut stored_keys = Vec::new();
         loop {
             match records.within(limits.exchange() + GRACE).await? {
-                What::Found(key) => found.push(key),
-                What::Done => return compare(ledger, found),
+                What::Found(key) => stored_keys.push(key),
+                What::Done => return compare(ledger, stored_keys),
                 other => return Err(records.unexpected(&other)),
             }
         }
     }
 
-    /// Asks for so many bytes of replies on one connection and reads none of them; returns when
-    /// Redis keeps them.
+    /// Requests this many bytes of replies on one connection and reads none of them. Returns once
+    /// Redis buffers them.
     ///
     /// # Errors
     /// The agent is gone, or Redis refuses.
@@ -413,7 +394,7 @@ impl Client {
         }
     }
 
-    /// One HTTP request; the inner error is why no whole answer came.
+    /// Sends one HTTP request. The inner error says why no complete answer came.
     ///
     /// # Errors
     /// The agent is gone.
@@ -421,32 +402,32 @@ impl Client {
         &self,
         request: &HttpRequest,
     ) -> Result<Result<HttpAnswer, String>, TrafficError> {
-        let mut headers = request.headers.clone();
-        if !request.body.is_empty()
-            && !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"))
-        {
+        let HttpRequest { method, url, mut headers, body, limits } = request.clone();
+        let has_content_type =
+            headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("content-type"));
+        if !body.is_empty() && !has_content_type {
             headers.push(("Content-Type".into(), "application/json".into()));
         }
-        let HttpRequest { method, url, body, limits, .. } = request.clone();
-        let doing = format!("{method} {url}");
-        let url = self.url(&url);
-        let records = self
-            .link
-            .ask(doing, Op::Http(HttpCall { method, url, headers, body: Bytes(body), limits }))
-            .await?;
+
+        let operation = format!("{method} {url}");
+        let url = self.translate_url(&url);
+        let op = Op::Http(HttpCall { method, url, headers, body: Bytes(body), limits });
+        let records = self.link.ask(operation, op).await?;
+
         match records.only(limits.exchange() + GRACE).await {
             Ok(What::Http { status, headers, body }) => {
                 Ok(Ok(HttpAnswer { status, headers, body: body.0 }))
             }
-            Ok(other) => Err(unexpected("an HTTP request", &other)),
+            Ok(other) => Err(unexpected_record("an HTTP request", &other)),
             Err(TrafficError::Agent { reason, .. }) => Ok(Err(reason)),
             Err(error) => Err(error),
         }
     }
 
-    /// Ends another request of this agent.
-    pub(super) async fn stop(&self, of: u64) -> Result<(), TrafficError> {
-        self.link.ask("stopping", Op::Stop { of }).await?.done(GRACE).await
+    /// Ends a request that the agent is still running.
+    pub(super) async fn stop(&self, request_id: u64) -> Result<(), TrafficError> {
+        let mut records = self.link.ask("stopping", Op::Stop { of: request_id }).await?;
+        records.done(GRACE).await
     }
 }
 
@@ -461,20 +442,48 @@ impl Holding {
     }
 }
 
-/// A number that no other workload has, so that values show their writer.
-fn seed() -> u64 {
+/// The keys to read back from one database.
+#[derive(Default)]
+struct DatabaseKeys<'l> {
+    /// The keys that the ledger has writes to.
+    written: BTreeSet<&'l str>,
+    /// The glob patterns of all keys that the workloads may have written.
+    patterns: BTreeSet<String>,
+}
+
+/// Returns the keys and key patterns of the ledger, by database.
+fn keys_to_read(ledger: &Ledger) -> Vec<Wanted> {
+    let mut databases: BTreeMap<u32, DatabaseKeys<'_>> = BTreeMap::new();
+    for write in &ledger.writes {
+        databases.entry(write.db).or_default().written.insert(&write.key);
+    }
+    for place in ledger.workloads.iter().flat_map(|planned| &planned.workload.places) {
+        databases.entry(place.db).or_default().patterns.insert(place.glob());
+    }
+
+    let mut wanted = Vec::new();
+    for (db, keys) in databases {
+        wanted.push(Wanted {
+            db,
+            keys: keys.written.into_iter().map(ToOwned::to_owned).collect(),
+            matching: keys.patterns.into_iter().collect(),
+        });
+    }
+    wanted
+}
+
+fn encode_command(args: &[&str]) -> Vec<Bytes> {
+    args.iter().map(|&arg| arg.into()).collect()
+}
+
+/// Returns a number that no other workload has, so that each value shows which workload wrote it.
+fn random_seed() -> u64 {
     RandomState::new().hash_one(std::time::SystemTime::now())
 }
 
-fn unexpected(doing: &str, what: &What) -> TrafficError {
-    TrafficError::Agent {
-        doing: doing.into(),
-        reason: format!("the agent sent {what:?}, which does not belong here"),
-    }
-}
-
 impl Value {
-    /// As JSON: bytes that are not UTF-8 are replaced, an error within an array is `{"error": …}`.
+    /// Converts the value to JSON. Bytes that are not UTF-8 are replaced, and an error within an
+    /// array becomes `{"error": …}`.
     #[must_use]
     pub fn to_json(&self) -> serde_json::Value {
         match self {

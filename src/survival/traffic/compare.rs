@@ -1,55 +1,67 @@
-//! Compares a ledger with what Redis has, key by key.
+//! Compares a ledger with the data that was read back from Redis, key by key.
 
 use super::{
     Ledger, TrafficError, Write,
     agent::wire::{Found, There, WriteKind},
-    comparison::{Comparison, Loss},
+    comparison::Comparison,
     judge::Judge,
     streams, strings,
 };
 use std::collections::BTreeMap;
 
-/// Pure: what was found for the keys of the ledger, and for keys that fit its patterns.
-pub(super) fn compare(ledger: &Ledger, found: Vec<Found>) -> Result<Comparison, TrafficError> {
+/// Compares the ledger with `read_back`, which holds the keys of the ledger and all keys that match
+/// the patterns of its workloads. This function does no I/O.
+pub(super) fn compare(ledger: &Ledger, read_back: Vec<Found>) -> Result<Comparison, TrafficError> {
     ledger.proves_something()?;
-    let mut there: BTreeMap<(u32, String), There> =
-        found.into_iter().map(|found| ((found.db, found.key), found.there)).collect();
-    let mut keys: BTreeMap<(u32, &str), Vec<&Write>> = BTreeMap::new();
-    for write in &ledger.writes {
-        keys.entry((write.db, &write.key)).or_default().push(write);
-    }
-    let mut judge = Judge {
-        result: Comparison { acknowledged: ledger.acknowledged(), ..Comparison::default() },
-        incomplete: ledger
-            .workloads
-            .iter()
-            .filter(|planned| !planned.complete)
-            .map(|planned| planned.seed)
-            .collect(),
-        recorded: ledger.writes.iter().map(|write| (write.seed, write.number)).collect(),
-    };
-    for ((db, key), mut writes) in keys {
-        let there = there
+    let mut stored_by_key: BTreeMap<(u32, String), There> =
+        read_back.into_iter().map(|found| ((found.db, found.key), found.there)).collect();
+    let mut judge = new_judge(ledger);
+
+    for ((db, key), mut writes) in writes_by_key(ledger) {
+        let stored = stored_by_key
             .remove(&(db, key.to_owned()))
             .ok_or_else(|| TrafficError::NotRead { db, key: key.to_owned() })?;
-        // A key has one writer at a time, so that the order of sending is the order of the writes.
+
+        // A key has one writer at a time, so Redis ran its writes in the order of sending.
         writes.sort_by_key(|write| write.sent_unix_ns);
         if writes.iter().any(|write| matches!(write.kind, WriteKind::Set { .. })) {
-            strings::judge(&mut judge, db, key, &writes, &there);
+            strings::judge(&mut judge, db, key, &writes, &stored);
         } else {
-            streams::judge(&mut judge, db, key, &writes, &there);
+            streams::judge(&mut judge, db, key, &writes, &stored);
         }
     }
-    let of_ours = |db: u32, key: &str| {
-        let mut places = ledger.workloads.iter().flat_map(|planned| &planned.workload.places);
-        places.any(|place| place.db == db && place.makes(key))
-    };
-    for ((db, key), there) in there {
-        if of_ours(db, &key) {
-            judge.stranger(db, &key, &there);
+
+    // The ledger has no write to any of the remaining keys.
+    for ((db, key), stored) in stored_by_key {
+        if is_workload_key(ledger, db, &key) {
+            judge.stranger(db, &key, &stored);
         }
     }
-    let missed = &judge.result.missed_unix_ns;
-    judge.result.loss = (!missed.is_empty()).then(|| Loss::of(missed.iter().copied()));
+
+    judge.result.update_loss();
     Ok(judge.result)
+}
+
+fn new_judge(ledger: &Ledger) -> Judge {
+    let incomplete_workloads = ledger.workloads.iter().filter(|planned| !planned.complete);
+    Judge {
+        result: Comparison { acknowledged: ledger.acknowledged(), ..Comparison::default() },
+        incomplete: incomplete_workloads.map(|planned| planned.seed).collect(),
+        recorded: ledger.writes.iter().map(|write| (write.seed, write.number)).collect(),
+    }
+}
+
+/// Groups the writes by database and key.
+fn writes_by_key(ledger: &Ledger) -> BTreeMap<(u32, &str), Vec<&Write>> {
+    let mut groups: BTreeMap<(u32, &str), Vec<&Write>> = BTreeMap::new();
+    for write in &ledger.writes {
+        groups.entry((write.db, &write.key)).or_default().push(write);
+    }
+    groups
+}
+
+/// Whether one of the ledger's workloads could have made this key.
+fn is_workload_key(ledger: &Ledger, db: u32, key: &str) -> bool {
+    let mut places = ledger.workloads.iter().flat_map(|planned| &planned.workload.places);
+    places.any(|place| place.db == db && place.makes(key))
 }

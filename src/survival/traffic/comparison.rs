@@ -1,36 +1,38 @@
-//! Holds a ledger against what Redis has: each acknowledged write is kept, lost or changed, and
-//! nothing may be there that nobody sent.
+//! The result of comparing a ledger with the data in Redis.
+//!
+//! Each acknowledged write is kept, lost or changed. A value that no client wrote is a phantom.
 
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt};
 
-/// What became of the writes of a ledger. Every acknowledged write is exactly one of kept, lost and
-/// changed.
+/// Counts the writes of a ledger by what Redis still has of them. Every acknowledged write is
+/// exactly one of kept, lost and changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Comparison {
-    /// Acknowledged writes.
+    /// The number of acknowledged writes.
     pub acknowledged: usize,
-    /// There, or overwritten by a later write of ours that is there.
+    /// Writes that are stored, or were overwritten by a later write of the ledger that is stored.
     pub kept: usize,
-    /// Not there: the key, the entry or the group's state is absent or older.
+    /// Writes whose key, stream entry or consumer group state is missing or older.
     pub lost: usize,
-    /// Something else is there.
+    /// Writes for which Redis has another value.
     pub changed: usize,
-    /// Values that no client sent, or that were refused.
+    /// Stored values that no client sent, or whose write was refused.
     pub phantom: usize,
-    /// Writes of unknown fate that are there.
+    /// Writes that had no answer and are stored.
     pub unknown_kept: usize,
-    /// Writes of unknown fate that are not there: never carried out, overwritten or lost, which
-    /// cannot be decided.
+    /// Writes that had no answer and are not stored. It is unknown whether they were never run,
+    /// overwritten or lost.
     pub unknown_lost: usize,
-    /// The acknowledged writes that were lost, as a span of time.
+    /// The time span of the lost and changed writes. `None` if there are none.
     pub loss: Option<Loss>,
-    /// How many acknowledged writes were lost or changed of each server that reported its run id.
+    /// The number of lost or changed writes, by the run id of the server that acknowledged them.
+    /// Servers that reported no run id are left out.
     pub missed_of: BTreeMap<String, usize>,
-    /// The first of them.
+    /// The first few differences.
     pub differences: Vec<Difference>,
-    /// When each acknowledged write was acknowledged that was lost or changed; nanoseconds since
-    /// the epoch. Too many to be written down.
+    /// When each lost or changed write was acknowledged, in nanoseconds since the epoch. The list
+    /// is too long to be serialized.
     #[serde(skip)]
     pub missed_unix_ns: Vec<u64>,
 }
@@ -38,29 +40,27 @@ pub struct Comparison {
 /// Acknowledged writes that were lost or changed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Loss {
-    /// How many.
+    /// The number of writes.
     pub writes: usize,
-    /// When the first of them was acknowledged; nanoseconds since the epoch.
+    /// When the first of them was acknowledged, in nanoseconds since the epoch.
     pub first_unix_ns: u64,
-    /// When the last of them was.
+    /// When the last of them was acknowledged.
     pub last_unix_ns: u64,
 }
 
 impl Loss {
-    /// Of writes that were acknowledged at these times.
+    /// Returns the loss of the writes that were acknowledged at these times.
     pub(super) fn of(times: impl Iterator<Item = u64>) -> Self {
-        times.fold(Self::default(), |loss, at| match loss.writes {
-            0 => Self { writes: 1, first_unix_ns: at, last_unix_ns: at },
-            before => Self {
-                writes: before + 1,
-                first_unix_ns: loss.first_unix_ns.min(at),
-                last_unix_ns: loss.last_unix_ns.max(at),
-            },
-        })
+        let times: Vec<u64> = times.collect();
+        Self {
+            writes: times.len(),
+            first_unix_ns: times.iter().copied().min().unwrap_or(0),
+            last_unix_ns: times.iter().copied().max().unwrap_or(0),
+        }
     }
 }
 
-/// One write or value that is not as it should be.
+/// One write or value in which Redis differs from the ledger.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Difference {
     /// `lost`, `changed` or `phantom`.
@@ -69,9 +69,9 @@ pub struct Difference {
     pub db: u32,
     /// The key.
     pub key: String,
-    /// The write, where it was ours.
+    /// The number of the write in its workload. `None` for a phantom.
     pub write: Option<u64>,
-    /// What was acknowledged and what is there.
+    /// Describes the acknowledged value and the stored value.
     pub detail: String,
 }
 
@@ -91,22 +91,32 @@ impl Comparison {
         self.phantom += other.phantom;
         self.unknown_kept += other.unknown_kept;
         self.unknown_lost += other.unknown_lost;
+
         for (run_id, missed) in &other.missed_of {
             *self.missed_of.entry(run_id.clone()).or_default() += missed;
         }
         self.differences.extend_from_slice(&other.differences);
         self.missed_unix_ns.extend(&other.missed_unix_ns);
-        self.loss = (!self.missed_unix_ns.is_empty())
-            .then(|| Loss::of(self.missed_unix_ns.iter().copied()));
+        self.update_loss();
     }
 
-    /// Every acknowledged write is there, and nothing that should not be.
+    /// Computes [`Self::loss`] from [`Self::missed_unix_ns`].
+    pub(super) fn update_loss(&mut self) {
+        self.loss = if self.missed_unix_ns.is_empty() {
+            None
+        } else {
+            Some(Loss::of(self.missed_unix_ns.iter().copied()))
+        };
+    }
+
+    /// Whether writes were acknowledged, all of them are kept, and there is no phantom.
     #[must_use]
     pub fn is_whole(&self) -> bool {
-        self.acknowledged > 0 && self.lost == 0 && self.changed == 0 && self.phantom == 0
+        let has_differences = self.lost > 0 || self.changed > 0 || self.phantom > 0;
+        self.acknowledged > 0 && !has_differences
     }
 
-    /// What is wrong, without an example.
+    /// Describes the worst kind of difference, without an example.
     pub(crate) fn summary(&self) -> String {
         match (self.lost, self.changed) {
             (0, 0) => format!("{} values were written by no client", self.phantom),
@@ -117,7 +127,7 @@ impl Comparison {
         }
     }
 
-    /// Nothing of what was acknowledged is there, not even changed.
+    /// Whether all acknowledged writes are lost, and Redis has no other value in their place.
     #[must_use]
     pub fn is_lost(&self) -> bool {
         self.acknowledged > 0 && self.lost == self.acknowledged && self.phantom == 0
@@ -134,14 +144,16 @@ impl fmt::Display for Comparison {
         if self.phantom > 0 {
             write!(f, "; {} values that no client wrote", self.phantom)?;
         }
-        if self.unknown_kept + self.unknown_lost > 0 {
+
+        let unanswered = self.unknown_kept + self.unknown_lost;
+        if unanswered > 0 {
             write!(
                 f,
-                "; {} writes had no answer, and {} of them are stored",
-                self.unknown_kept + self.unknown_lost,
+                "; {unanswered} writes had no answer, and {} of them are stored",
                 self.unknown_kept
             )?;
         }
+
         match self.differences.first() {
             Some(first) => write!(f, "; first: {first}"),
             None => Ok(()),

@@ -1,16 +1,16 @@
-//! Where a Redis is and as whom one speaks to it; the password is never printed.
+//! The address and login of a Redis. Passwords and keys are never printed.
 
 use super::agent::wire::{Address, Route, Tls, TlsSettings, Verify};
 use redis::{ConnectionAddr, IntoConnectionInfo};
 use serde::{Serialize, Serializer};
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
-/// Something that no output of ours shows.
+/// A password or key. It is printed and serialized as `***`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
 impl Secret {
-    /// The value itself, for the one place that needs it.
+    /// Returns the value in clear text. Use it only where the value itself is needed.
     #[must_use]
     pub fn expose(&self) -> &str {
         &self.0
@@ -41,37 +41,39 @@ impl Serialize for Secret {
     }
 }
 
-/// A Redis as a client names it.
+/// The address and login with which a client connects to a Redis.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Endpoint {
-    /// A name or an address; looked up again at each connection.
+    /// A host name or IP address. A name is looked up again for each connection.
     pub host: String,
     /// The port.
     pub port: u16,
-    /// The ACL user; none is `default`.
+    /// The ACL user. `None` is the user `default`.
     pub username: Option<String>,
-    /// The password; none is no AUTH at all.
+    /// The password. With `None`, the client sends no `AUTH`.
     pub password: Option<Secret>,
     /// The database.
     pub db: u32,
-    /// Whom to trust over TLS; none is plain TCP.
+    /// The TLS settings. `None` is plain TCP.
     pub tls: Option<Tls>,
-    /// The Sentinels that name at each connection which Redis is the master; host and port are then
+    /// The Sentinels that are asked for the master at each connection. If set, host and port are
     /// not used.
     pub sentinels: Option<Sentinels>,
-    /// The whole login of the Sentinels; it replaces the password and TLS in [`Self::sentinels`].
+    /// The complete login for the Sentinels. It replaces the password and the TLS settings in
+    /// [`Self::sentinels`].
     #[serde(skip)]
     pub sentinel_login: Option<Box<Endpoint>>,
-    /// Makes this a cluster client; host and port are then not used.
+    /// The route through a Redis Cluster. If set, host and port are not used.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster: Option<ClusterRoute>,
-    /// What is checked of the server's certificate.
+    /// How strictly the server's certificate is checked.
     #[serde(skip)]
     pub verify: Verify,
-    /// What the client presents over TLS.
+    /// The certificate that the client presents over TLS.
     #[serde(skip)]
     pub client_certificate: Option<ClientCertificate>,
-    /// `rename-command`: command → its name on this server; empty if it is disabled.
+    /// Maps each command in `rename-command` to its name on this server. The name is empty if the
+    /// command is disabled.
     #[serde(skip)]
     pub renamed: BTreeMap<String, Secret>,
 }
@@ -85,7 +87,7 @@ pub struct ClientCertificate {
     pub key: Secret,
 }
 
-/// The way to the master of one slot of a Redis Cluster.
+/// How a client finds the master of one slot of a Redis Cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ClusterRoute {
     /// Host and port of the nodes to ask.
@@ -94,16 +96,17 @@ pub struct ClusterRoute {
     pub key: String,
 }
 
-/// Sentinels, any of which may be asked who is master.
+/// A group of Sentinels. A client may ask any of them for the master.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Sentinels {
-    /// The name under which they know it: `mymaster`.
+    /// The name under which they monitor the master, such as `mymaster`.
     pub master: String,
-    /// Host and port of each.
+    /// The host and port of each Sentinel.
     pub at: Vec<(String, u16)>,
-    /// What they want to hear themselves.
+    /// The password of the Sentinels themselves.
     pub password: Option<Secret>,
-    /// Whom to trust when asking them over TLS, each by its host; none is plain TCP.
+    /// The TLS settings for the Sentinels, each of which is verified by its host name. `None` is
+    /// plain TCP.
     pub tls: Option<Tls>,
 }
 
@@ -128,20 +131,21 @@ impl Default for Endpoint {
 }
 
 impl Endpoint {
-    /// Without credentials, database 0.
+    /// Creates an endpoint for database 0, without credentials.
     #[must_use]
     pub fn new(host: impl Into<String>, port: u16) -> Self {
         Self { host: host.into(), port, ..Self::default() }
     }
 
-    /// The same server, another database.
+    /// Selects another database on the same server.
     #[must_use]
     pub fn database(mut self, db: u32) -> Self {
         self.db = db;
         self
     }
 
-    /// The same credentials and database for this one server, whatever Sentinels or a cluster say.
+    /// Returns an endpoint with the same credentials and database that connects directly to this
+    /// server, without Sentinels or a cluster route.
     #[must_use]
     pub fn at(&self, host: impl Into<String>, port: u16) -> Self {
         Self {
@@ -154,8 +158,8 @@ impl Endpoint {
         }
     }
 
-    /// The same login at the master that these Sentinels name at each connection. A host may be a
-    /// Service.
+    /// Returns an endpoint with the same login that asks these Sentinels for the master at each
+    /// connection. A host in `at` may be a Service.
     #[must_use]
     pub fn via_sentinels(
         &self,
@@ -173,8 +177,8 @@ impl Endpoint {
         }
     }
 
-    /// The same login at the cluster node that owns the slot of `key` at each connection. The user
-    /// must be allowed to read `key`.
+    /// Returns an endpoint with the same login that finds the cluster node with the slot of `key`
+    /// at each connection. The user must be allowed to read `key`.
     #[must_use]
     pub fn via_cluster(&self, seeds: Vec<(String, u16)>, key: &str) -> Self {
         Self {
@@ -183,8 +187,8 @@ impl Endpoint {
         }
     }
 
-    /// The same, whose certificate has this name and not that of the host: a pod that is reached by
-    /// its address.
+    /// Expects this name in the server's certificate instead of the host. This is for a pod that is
+    /// reached by its IP address.
     #[must_use]
     pub fn certified_as(mut self, name: String) -> Self {
         if let Some(tls) = &mut self.tls {
@@ -193,50 +197,65 @@ impl Endpoint {
         self
     }
 
-    /// As the agent needs it, each host by the name that `named` gives it.
-    pub(super) fn address(&self, named: &dyn Fn(&str) -> String) -> Address {
-        let all_named = |hosts: &[(String, u16)]| {
-            hosts.iter().map(|(host, port)| (named(host), *port)).collect()
-        };
-        let cluster = self.cluster.as_ref().map(|cluster| Route::Cluster {
-            seeds: all_named(&cluster.seeds),
-            key: cluster.key.clone(),
-        });
-        let sentinels = self.sentinels.as_ref().map(|sentinels| {
-            let simple = Self {
-                password: sentinels.password.clone(),
-                tls: sentinels.tls.clone(),
-                ..Self::default()
-            };
-            let login = Box::new(self.sentinel_login.as_deref().unwrap_or(&simple).address(named));
-            Route::Sentinels {
-                master: sentinels.master.clone(),
-                at: all_named(&sentinels.at),
-                login,
-            }
-        });
+    /// Converts the endpoint to the form that the agent needs. `translate` maps each host name to
+    /// the name that it has in the client pod.
+    pub(super) fn address(&self, translate: &dyn Fn(&str) -> String) -> Address {
+        let route = self.agent_route(translate);
+        let renamed = self
+            .renamed
+            .iter()
+            .map(|(command, name)| (command.to_ascii_uppercase(), name.expose().to_owned()))
+            .collect();
         Address {
-            host: named(&self.host),
+            host: translate(&self.host),
             port: self.port,
             db: self.db,
             username: self.username.clone(),
             password: self.password.as_ref().map(|password| password.expose().to_owned()),
-            tls: self.tls.clone().map(|tls| TlsSettings {
-                trust: Tls { name: tls.name.as_deref().map(named), ..tls },
-                verify: self.verify,
-                identity: self
-                    .client_certificate
-                    .clone()
-                    .map(|certificate| (certificate.chain.0, certificate.key.0)),
-            }),
-            renamed: self
-                .renamed
-                .iter()
-                .map(|(command, name)| (command.to_ascii_uppercase(), name.0.clone()))
-                .collect(),
-            route: sentinels.or(cluster),
+            tls: self.agent_tls(translate),
+            renamed,
+            route,
         }
     }
+
+    /// Returns how the agent finds the master, or `None` if it connects to the host directly.
+    fn agent_route(&self, translate: &dyn Fn(&str) -> String) -> Option<Route> {
+        if let Some(sentinels) = &self.sentinels {
+            let default_login = Self {
+                password: sentinels.password.clone(),
+                tls: sentinels.tls.clone(),
+                ..Self::default()
+            };
+            let login = self.sentinel_login.as_deref().unwrap_or(&default_login);
+            return Some(Route::Sentinels {
+                master: sentinels.master.clone(),
+                login: Box::new(login.address(translate)),
+                at: translate_hosts(&sentinels.at, translate),
+            });
+        }
+
+        let cluster = self.cluster.as_ref()?;
+        Some(Route::Cluster {
+            seeds: translate_hosts(&cluster.seeds, translate),
+            key: cluster.key.clone(),
+        })
+    }
+
+    /// Returns the TLS settings for the agent, or `None` for plain TCP.
+    fn agent_tls(&self, translate: &dyn Fn(&str) -> String) -> Option<TlsSettings> {
+        let tls = self.tls.clone()?;
+        let trust = Tls { name: tls.name.as_deref().map(translate), ..tls };
+        let certificate = self.client_certificate.clone();
+        let identity = certificate.map(|certificate| (certificate.chain.0, certificate.key.0));
+        Some(TlsSettings { trust, verify: self.verify, identity })
+    }
+}
+
+fn translate_hosts(
+    addresses: &[(String, u16)],
+    translate: &dyn Fn(&str) -> String,
+) -> Vec<(String, u16)> {
+    addresses.iter().map(|(host, port)| (translate(host), *port)).collect()
 }
 
 impl fmt::Display for Endpoint {
@@ -253,8 +272,8 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// A text that is no address of a Redis; the text itself is not repeated, since it may hold a
-/// password.
+/// The error for a text that is not a Redis URL. The message does not repeat the text, because the
+/// text may hold a password.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("not an address of the form redis://user:password@host:port/db: {0}")]
 pub struct NotAnEndpoint(String);
@@ -263,22 +282,27 @@ impl FromStr for Endpoint {
     type Err = NotAnEndpoint;
 
     fn from_str(text: &str) -> Result<Self, NotAnEndpoint> {
-        let not = |why: &str| NotAnEndpoint(why.to_owned());
+        let invalid = |reason: &str| NotAnEndpoint(reason.to_owned());
         let info = text
             .trim()
             .into_connection_info()
-            .map_err(|error| not(error.detail().unwrap_or("it does not parse")))?;
+            .map_err(|error| invalid(error.detail().unwrap_or("it does not parse")))?;
         let ConnectionAddr::Tcp(host, port) = info.addr() else {
-            return Err(not("only redis:// is read here: no socket, and no rediss://, which \
-                            does not say whom to trust"));
+            return Err(invalid(
+                "only redis:// is read here: no socket, and no rediss://, which does not say whom \
+                 to trust",
+            ));
         };
+
         let redis = info.redis_settings();
+        let db =
+            u32::try_from(redis.db()).map_err(|_| invalid("the database is no number in range"))?;
         Ok(Self {
             host: host.clone(),
             port: *port,
             username: redis.username().map(ToOwned::to_owned),
             password: redis.password().map(Secret::from),
-            db: u32::try_from(redis.db()).map_err(|_| not("the database is no number in range"))?,
+            db,
             ..Self::default()
         })
     }

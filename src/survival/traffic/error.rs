@@ -1,12 +1,13 @@
-//! Why traffic could not be sent, or says nothing: the harness' trouble, never Redis' answer.
+//! The errors of sending traffic and of comparing its results. They are problems of the test
+//! harness; an error reply from Redis is never one of them.
 
 use crate::targets::TargetError;
 use std::time::Duration;
 
-/// What went wrong with clients.
+/// A client could not do its work, or its writes prove nothing.
 #[derive(Debug, thiserror::Error)]
 pub enum TrafficError {
-    /// The target gave no client pod.
+    /// The target could not provide a client pod.
     #[error(transparent)]
     Target(#[from] TargetError),
     /// The agent is gone, or its stream was cut.
@@ -15,9 +16,9 @@ pub enum TrafficError {
          log"
     )]
     Ended {
-        /// What was being done.
+        /// The operation that was in progress.
         doing: String,
-        /// What the last of it was.
+        /// How the agent or its stream ended.
         how: String,
     },
     /// The agent does not answer.
@@ -26,31 +27,31 @@ pub enum TrafficError {
          frozen?"
     )]
     Silent {
-        /// What was being done.
+        /// The operation that was in progress.
         doing: String,
-        /// How long.
+        /// How long the client waited.
         waited: Duration,
     },
-    /// The agent could not do it.
+    /// The agent could not run the request.
     #[error("{doing}: {reason}")]
     Agent {
-        /// What was being done.
+        /// The operation that was in progress.
         doing: String,
-        /// The agent's words.
+        /// The agent's error message.
         reason: String,
     },
-    /// The other end speaks other messages.
+    /// The agent uses another version of the protocol.
     #[error(
         "the agent speaks version {theirs} of the messages, this program version {ours}: build \
          both from the same source"
     )]
     Version {
-        /// What this program speaks.
+        /// The protocol version of this program.
         ours: u32,
-        /// What the agent speaks.
+        /// The protocol version of the agent.
         theirs: u32,
     },
-    /// No write was acknowledged where some were wanted, so that a comparison would prove nothing.
+    /// No write of a planned kind was acknowledged, so a comparison would prove nothing.
     #[error(
         "no {what} was acknowledged in database {db} ({sent} sent), so that a comparison proves \
          nothing; {example}"
@@ -58,35 +59,35 @@ pub enum TrafficError {
     ProvesNothing {
         /// `write`, `string` or `stream entry`.
         what: &'static str,
-        /// Which database.
+        /// The number of the database.
         db: u32,
-        /// How many were sent.
+        /// The number of writes that were sent to the database.
         sent: usize,
-        /// Why the first of them was not.
+        /// Why the first failed write was not acknowledged.
         example: String,
     },
     /// A key of the ledger was not read back.
     #[error("database {db} was read back without the key {key:?}: no comparison is possible")]
     NotRead {
-        /// Which database.
+        /// The number of the database.
         db: u32,
-        /// Which key.
+        /// The key that was not read.
         key: String,
     },
-    /// The workload has no end of its own.
+    /// The workload has no count, so it would never finish.
     #[error("the workload has no count, so that it never finishes: stop it")]
     Endless,
-    /// The workload writes nowhere.
+    /// The workload names no keys to write to.
     #[error("the workload names no place to write to")]
     Nowhere,
     /// Too few writes were acknowledged in time.
     #[error("waited {waited:?} for {wanted} acknowledged writes; last result: {seen}")]
     TooFew {
-        /// How many were wanted.
+        /// The number of acknowledged writes that were expected.
         wanted: u64,
-        /// How long.
+        /// How long the client waited.
         waited: Duration,
-        /// The counts at the end.
+        /// The counts of writes when the wait ended.
         seen: String,
     },
 }

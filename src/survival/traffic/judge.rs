@@ -10,15 +10,16 @@ use super::{
 };
 use std::collections::HashSet;
 
-/// The maximum number of differences that are listed; the counts are always whole.
+/// The maximum number of differences that are listed. The counts include all of them.
 const MAX_LISTED: usize = 20;
 
-/// The comparison as it grows.
+/// Builds a [`Comparison`], one write at a time.
 pub(super) struct Judge {
     pub(super) result: Comparison,
-    /// Seeds of workloads whose agent died: they may have sent more than the ledger has.
+    /// The seeds of the workloads whose agent died. They may have sent more writes than the ledger
+    /// has.
     pub(super) incomplete: Vec<u64>,
-    /// Seed and number of each write of the ledger.
+    /// The seed and the number of each write in the ledger.
     pub(super) recorded: HashSet<(u64, u64)>,
 }
 
@@ -29,70 +30,78 @@ impl Judge {
 
     pub(super) fn lost(&mut self, write: &Write, detail: String) {
         self.result.lost += 1;
-        self.miss("lost", write, detail);
+        self.record_missed("lost", write, detail);
     }
 
     pub(super) fn changed(&mut self, write: &Write, detail: String) {
         self.result.changed += 1;
-        self.miss("changed", write, detail);
+        self.record_missed("changed", write, detail);
     }
 
+    /// Counts a stored value that no client wrote.
     pub(super) fn phantom(&mut self, db: u32, key: &str, detail: String) {
         self.result.phantom += 1;
         self.list_difference("phantom", db, key, None, detail);
     }
 
-    pub(super) fn unknown(&mut self, there: bool) {
-        if there { self.result.unknown_kept += 1 } else { self.result.unknown_lost += 1 }
+    /// Counts a write that had no answer.
+    pub(super) fn unknown(&mut self, is_stored: bool) {
+        if is_stored {
+            self.result.unknown_kept += 1;
+        } else {
+            self.result.unknown_lost += 1;
+        }
     }
 
-    /// A value that is in no record of the ledger: sent by an agent that died before it could
-    /// report, or by nobody.
+    /// Whether the value is not in the ledger, but carries the seed of a workload whose agent died
+    /// before it could report all its writes.
     pub(super) fn unrecorded(&self, content: &Content) -> bool {
         let Content::Literal(bytes) = content else { return false };
         let text = bytes.text();
-        self.incomplete.iter().any(|&seed| {
-            value::number_in(&text, seed)
-                .is_some_and(|number| !self.recorded.contains(&(seed, number)))
-        })
+        for &seed in &self.incomplete {
+            if let Some(number) = value::number_in(&text, seed)
+                && !self.recorded.contains(&(seed, number))
+            {
+                return true;
+            }
+        }
+        false
     }
 
-    /// The agent of one of these writes died before it could report everything.
+    /// Whether the agent of one of these writes died before it could report all its writes.
     pub(super) fn is_incomplete(&self, writes: &[&Write]) -> bool {
         writes.iter().any(|write| self.incomplete.contains(&write.seed))
     }
 
-    pub(super) fn stranger(&mut self, db: u32, key: &str, there: &There) {
-        match there {
+    /// Counts the contents of a key to which the ledger has no write.
+    pub(super) fn stranger(&mut self, db: u32, key: &str, stored: &There) {
+        match stored {
             There::Nothing => {}
             There::String { content } if self.unrecorded(content) => self.unknown(true),
-            There::String { content } => self.phantom(
-                db,
-                key,
-                format!("{content} is there, and no write of ours was to this key"),
-            ),
+            There::String { content } => {
+                let detail = format!("{content} is there, and no write of ours was to this key");
+                self.phantom(db, key, detail);
+            }
             There::Stream { entries, .. } => {
                 for (id, content) in entries {
                     if self.unrecorded(content) {
                         self.unknown(true);
                     } else {
-                        self.phantom(
-                            db,
-                            key,
-                            format!("entry {id} is there, and no write of ours was to this stream"),
-                        );
+                        let detail =
+                            format!("entry {id} is there, and no write of ours was to this stream");
+                        self.phantom(db, key, detail);
                     }
                 }
             }
-            There::Other { of_type } => self.phantom(
-                db,
-                key,
-                format!("a {of_type} is there, and no write of ours was to this key"),
-            ),
+            There::Other { of_type } => {
+                let detail = format!("a {of_type} is there, and no write of ours was to this key");
+                self.phantom(db, key, detail);
+            }
         }
     }
 
-    fn miss(&mut self, what: &'static str, write: &Write, detail: String) {
+    /// Records the server, the time and the details of a lost or changed write.
+    fn record_missed(&mut self, what: &'static str, write: &Write, detail: String) {
         if let Some(run_id) = &write.run_id {
             *self.result.missed_of.entry(run_id.to_string()).or_default() += 1;
         }

@@ -1,5 +1,7 @@
-//! Every write that clients sent, with its fate; it judges nothing but whether there is something
-//! to judge.
+//! The ledger: every write that clients sent, each with its outcome.
+//!
+//! The ledger only checks that it has enough acknowledged writes for a comparison. The comparison
+//! itself is in `compare`.
 
 use super::{
     Outage, TrafficError, Workload,
@@ -14,32 +16,32 @@ use std::{
     sync::Arc,
 };
 
-/// One write.
+/// One write that a client sent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Write {
-    /// Of its workload: with the number it names the write.
+    /// The seed of its workload. The seed and the number identify the write.
     #[serde(serialize_with = "hexadecimal")]
     pub seed: u64,
-    /// Of the write in its workload.
+    /// The number of the write within its workload.
     pub number: u64,
-    /// Who sent it.
+    /// The number of the writer that sent it.
     pub writer: u32,
-    /// To which database.
+    /// The database that it was sent to.
     pub db: u32,
-    /// To which key.
+    /// The key that it was sent to.
     pub key: String,
-    /// What it did.
+    /// The command and its content.
     #[serde(flatten)]
     pub kind: WriteKind,
-    /// What became of it.
+    /// Whether it was acknowledged, refused or not answered.
     #[serde(flatten)]
     pub fate: Fate,
-    /// Nanoseconds since the epoch: the agent's monotonic clock, set by the wall clock at its
-    /// start.
+    /// When it was sent, in nanoseconds since the epoch. The time comes from the agent's monotonic
+    /// clock, which is set by the wall clock when the agent starts.
     pub sent_unix_ns: u64,
-    /// The same clock.
+    /// When its outcome became known, by the same clock.
     pub answered_unix_ns: u64,
-    /// The server that the connection had shaken hands with.
+    /// The run id that the server reported in the handshake of the connection.
     pub run_id: Option<Arc<str>>,
 }
 
@@ -48,19 +50,20 @@ fn hexadecimal<S: serde::Serializer>(seed: &u64, serializer: S) -> Result<S::Ok,
 }
 
 impl Write {
-    /// It was acknowledged.
+    /// Whether Redis acknowledged the write.
     #[must_use]
     pub fn is_acknowledged(&self) -> bool {
         self.fate == Fate::Acknowledged
     }
 
-    /// Its fate is not known.
+    /// Whether the write had no answer, so that its outcome is unknown.
     #[must_use]
     pub fn is_unknown(&self) -> bool {
         matches!(self.fate, Fate::Unknown { .. })
     }
 
-    /// Its client met no server: its name was not found, or nobody took the connection in time.
+    /// Whether the client reached no server: the name did not resolve, or no connection was
+    /// accepted in time.
     #[must_use]
     pub fn connect_failed(&self) -> bool {
         matches!(&self.fate, Fate::Refused { reason } if connect_failed(reason))
@@ -72,65 +75,90 @@ impl Write {
         self.connect_failed()
     }
 
-    /// Redis was not there for it. That a group is there already or no more, or that nothing was
-    /// pending, is an answer of a Redis at work.
+    /// Returns why the write was refused or had no answer, or `None` if it was acknowledged.
+    pub(super) fn failure_reason(&self) -> Option<&str> {
+        match &self.fate {
+            Fate::Acknowledged => None,
+            Fate::Refused { reason } | Fate::Unknown { reason } => Some(reason.as_str()),
+        }
+    }
+
+    /// Whether the write failed because Redis was unavailable. A working Redis may answer that a
+    /// consumer group exists or is missing, or that no entry was pending, so these do not count.
     pub(crate) fn is_missed(&self) -> bool {
         match &self.fate {
             Fate::Acknowledged => false,
             Fate::Unknown { .. } => true,
             Fate::Refused { reason } => {
-                let of_the_stream = reason.starts_with("NOGROUP")
+                let is_normal_stream_error = reason.starts_with("NOGROUP")
                     || reason.starts_with("BUSYGROUP")
                     || reason.ends_with("entries were pending");
-                !of_the_stream
+                !is_normal_stream_error
             }
         }
     }
 }
 
-/// What was to be written, and whether every fate is known.
+/// A workload in a ledger, and whether the ledger has all its writes.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Planned {
-    /// Of all its writes.
+    /// The seed that all its writes carry.
     #[serde(serialize_with = "hexadecimal")]
     pub seed: u64,
     /// The workload.
     pub workload: Workload,
-    /// The agent closed its stream in order. If not, it may have sent writes that are not in the
-    /// ledger.
+    /// Whether the agent closed its stream gracefully. If not, it may have sent writes that are not
+    /// in the ledger.
     pub complete: bool,
 }
 
 /// All writes of one or more workloads.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Ledger {
-    /// In the order in which their fates became known.
+    /// The writes, in the order in which their outcomes became known.
     pub writes: Vec<Write>,
-    /// What was to be written.
+    /// The workloads that made the writes.
     pub workloads: Vec<Planned>,
 }
 
-/// One JSON object a line.
+/// Serializes the items as JSON Lines: one JSON object per line.
 pub fn json_lines<T: Serialize>(items: &[T]) -> Vec<u8> {
     let mut lines = Vec::new();
-    for line in items.iter().map(serde_json::to_vec) {
-        // Plain data with text keys always serialises; a line that did not would be missed, not
-        // invented.
-        lines.extend(
-            line.unwrap_or_else(|error| {
-                format!("{{\"error\":{:?}}}", error.to_string()).into_bytes()
-            }),
-        );
+    for item in items {
+        // Plain data with string keys always serializes. If an item did not, its line shows the
+        // error and no made-up data.
+        let line = match serde_json::to_vec(item) {
+            Ok(line) => line,
+            Err(error) => format!("{{\"error\":{:?}}}", error.to_string()).into_bytes(),
+        };
+        lines.extend(line);
         lines.push(b'\n');
     }
     lines
 }
 
+/// The time in which one server was certainly acknowledging writes.
+struct AcknowledgingPeriod {
+    first_answered_unix_ns: u64,
+    last_sent_unix_ns: u64,
+}
+
+impl AcknowledgingPeriod {
+    fn overlaps(&self, other: &Self) -> bool {
+        self.first_answered_unix_ns < other.last_sent_unix_ns
+            && other.first_answered_unix_ns < self.last_sent_unix_ns
+    }
+}
+
 impl Ledger {
-    /// How many writes were acknowledged.
+    /// Returns the number of acknowledged writes.
     #[must_use]
     pub fn acknowledged(&self) -> usize {
-        self.writes.iter().filter(|write| write.is_acknowledged()).count()
+        self.acknowledged_writes().count()
+    }
+
+    fn acknowledged_writes(&self) -> impl Iterator<Item = &Write> {
+        self.writes.iter().filter(|write| write.is_acknowledged())
     }
 
     /// Adds the writes of another workload.
@@ -139,109 +167,120 @@ impl Ledger {
         self.workloads.extend(other.workloads);
     }
 
-    /// The time in which Redis was not there for clients, if there was one.
+    /// Returns the time in which Redis was unavailable to clients, or `None` if it never was.
     #[must_use]
     pub fn outage(&self) -> Option<Outage> {
         Outage::of(&self.writes)
     }
 
-    /// Whether every writer has come through since its last failure, and with a write that was not
-    /// among the first `known`: until then an outage has no known end, or one that begins is not
-    /// seen, since a write that is under way is in no ledger.
+    /// Whether the last write of every writer was acknowledged and is not among the first `known`
+    /// writes.
+    ///
+    /// Until then, an outage has no known end, or a new outage may go unnoticed: a write that is
+    /// still in flight is not in the ledger.
     #[must_use]
     pub fn is_settled_since(&self, known: usize) -> bool {
-        // A writer sends one write at a time: its last one was sent after all its failures were
-        // known.
-        let last: BTreeMap<u32, (usize, &Write)> =
-            self.writes.iter().enumerate().map(|(at, write)| (write.writer, (at, write))).collect();
-        last.values().all(|(at, write)| *at >= known && write.is_acknowledged())
+        // A writer sends one write at a time, so its last write was sent after all its failures
+        // were known.
+        let mut last_index_by_writer = BTreeMap::new();
+        for (index, write) in self.writes.iter().enumerate() {
+            last_index_by_writer.insert(write.writer, index);
+        }
+        last_index_by_writer
+            .into_values()
+            .all(|index| index >= known && self.writes[index].is_acknowledged())
     }
 
-    /// How many servers acknowledged, of those that reported their run id.
+    /// Returns the number of servers that acknowledged writes and reported their run id.
     #[must_use]
     pub fn servers(&self) -> usize {
-        let ids = self
-            .writes
-            .iter()
-            .filter(|write| write.is_acknowledged())
-            .filter_map(|write| write.run_id.as_deref());
-        ids.collect::<BTreeSet<&str>>().len()
+        let run_ids: BTreeSet<&str> =
+            self.acknowledged_writes().filter_map(|write| write.run_id.as_deref()).collect();
+        run_ids.len()
     }
 
-    /// Run ids of servers that acknowledged in turns: one still took a write after another had
-    /// begun to. None for servers that followed each other.
+    /// Returns the run ids of servers that acknowledged writes in turns: one still accepted a write
+    /// after another had begun to. Servers that only followed each other are not listed.
     #[must_use]
     pub fn servers_at_once(&self) -> Vec<String> {
-        // First answer and last question of each server.
-        let mut spans: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
-        for write in self.writes.iter().filter(|write| write.is_acknowledged()) {
-            if let Some(run_id) = &write.run_id {
-                let (first, last) =
-                    spans.entry(run_id).or_insert((write.answered_unix_ns, write.sent_unix_ns));
-                *first = (*first).min(write.answered_unix_ns);
-                *last = (*last).max(write.sent_unix_ns);
+        let periods = self.acknowledging_periods();
+        let mut run_ids = Vec::new();
+        for (&run_id, period) in &periods {
+            let overlaps_another = periods
+                .iter()
+                .any(|(&other_id, other)| other_id != run_id && period.overlaps(other));
+            if overlaps_another {
+                run_ids.push(run_id.to_owned());
             }
         }
-        let overlaps = |id: &str, first: u64, last: u64| {
-            spans.iter().any(|(&other, &(other_first, other_last))| {
-                other != id && first < other_last && other_first < last
-            })
-        };
-        spans
-            .iter()
-            .filter(|&(&id, &(first, last))| overlaps(id, first, last))
-            .map(|(&id, _)| id.to_owned())
-            .collect()
+        run_ids
     }
 
-    /// One JSON object a line: the workloads, then every write.
+    /// Returns the period of each server, by run id.
+    fn acknowledging_periods(&self) -> BTreeMap<&str, AcknowledgingPeriod> {
+        let mut periods = BTreeMap::new();
+        for write in self.acknowledged_writes() {
+            let Some(run_id) = write.run_id.as_deref() else { continue };
+            let period = periods.entry(run_id).or_insert(AcknowledgingPeriod {
+                first_answered_unix_ns: write.answered_unix_ns,
+                last_sent_unix_ns: write.sent_unix_ns,
+            });
+            period.first_answered_unix_ns =
+                period.first_answered_unix_ns.min(write.answered_unix_ns);
+            period.last_sent_unix_ns = period.last_sent_unix_ns.max(write.sent_unix_ns);
+        }
+        periods
+    }
+
+    /// Serializes the ledger as JSON Lines: first the workloads, then every write.
     #[must_use]
     pub fn to_json_lines(&self) -> Vec<u8> {
         [json_lines(&self.workloads), json_lines(&self.writes)].concat()
     }
 
-    /// Each database and kind that was to be written has an acknowledged write.
+    /// Checks that each planned database has an acknowledged write of each planned kind.
     ///
     /// # Errors
-    /// [`TrafficError::ProvesNothing`] with the first that has none.
+    /// [`TrafficError::ProvesNothing`] with the first database and kind that has none.
     pub fn proves_something(&self) -> Result<(), TrafficError> {
-        let nothing = |what, db: u32| {
-            let of_db = || self.writes.iter().filter(move |write| write.db == db);
-            let example = of_db().find_map(|write| match &write.fate {
-                Fate::Acknowledged => None,
-                Fate::Refused { reason } | Fate::Unknown { reason } => {
-                    Some(format!("the first was not: {reason}"))
-                }
-            });
-            TrafficError::ProvesNothing {
-                what,
-                db,
-                sent: of_db().count(),
-                example: example.unwrap_or_else(|| "none of the kind was sent".into()),
-            }
-        };
         if self.acknowledged() == 0 {
-            return Err(nothing("write", self.writes.first().map_or(0, |write| write.db)));
+            let db = self.writes.first().map_or(0, |write| write.db);
+            return Err(self.proves_nothing_error("write", db));
         }
+
         for planned in &self.workloads {
-            for db in planned.workload.places.iter().map(|place| place.db) {
-                let own = || {
-                    self.writes.iter().filter(move |write| {
-                        write.seed == planned.seed && write.db == db && write.is_acknowledged()
-                    })
-                };
-                if planned.workload.kind.strings()
-                    && !own().any(|write| matches!(write.kind, WriteKind::Set { .. }))
-                {
-                    return Err(nothing("string", db));
-                }
-                if planned.workload.kind.streams()
-                    && !own().any(|write| matches!(write.kind, WriteKind::Add { .. }))
-                {
-                    return Err(nothing("stream entry", db));
-                }
+            for place in &planned.workload.places {
+                self.check_planned_kinds(planned, place.db)?;
             }
         }
         Ok(())
+    }
+
+    /// Checks that the database acknowledged a write of each kind that the workload planned.
+    fn check_planned_kinds(&self, planned: &Planned, db: u32) -> Result<(), TrafficError> {
+        let writes: Vec<&Write> = self
+            .acknowledged_writes()
+            .filter(|write| write.seed == planned.seed && write.db == db)
+            .collect();
+
+        let has_string = writes.iter().any(|write| matches!(write.kind, WriteKind::Set { .. }));
+        if planned.workload.kind.strings() && !has_string {
+            return Err(self.proves_nothing_error("string", db));
+        }
+
+        let has_entry = writes.iter().any(|write| matches!(write.kind, WriteKind::Add { .. }));
+        if planned.workload.kind.streams() && !has_entry {
+            return Err(self.proves_nothing_error("stream entry", db));
+        }
+        Ok(())
+    }
+
+    fn proves_nothing_error(&self, what: &'static str, db: u32) -> TrafficError {
+        let writes: Vec<&Write> = self.writes.iter().filter(|write| write.db == db).collect();
+        let example = match writes.iter().find_map(|write| write.failure_reason()) {
+            Some(reason) => format!("the first was not: {reason}"),
+            None => "none of the kind was sent".into(),
+        };
+        TrafficError::ProvesNothing { what, db, sent: writes.len(), example }
     }
 }

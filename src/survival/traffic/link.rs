@@ -1,4 +1,7 @@
-//! The line to one agent: requests go in, and the records of each come out by its id.
+//! The connection to one agent, over the agent's standard input and output.
+//!
+//! Requests and records are JSON, one per line. Several requests may run at once, so a background
+//! task reads all records and passes each one to the request whose id it carries.
 
 use super::{
     TrafficError,
@@ -7,6 +10,7 @@ use super::{
 use crate::{base::wait::at_most, targets::Attached};
 use std::{
     collections::HashMap,
+    pin::Pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
@@ -14,104 +18,124 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    io::{AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader},
+    io::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt, BufReader},
     sync::mpsc,
     task::JoinHandle,
     time::timeout,
 };
 
-/// An agent starts in milliseconds; a loaded machine may need seconds.
-const START: Duration = Duration::from_secs(20);
+/// How long the agent may take to start, or to accept a request. It usually needs milliseconds, but
+/// seconds on a busy machine.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(20);
+/// The id of the record with which the agent greets. The ids of requests follow it.
+const GREETING_ID: u64 = 0;
+const READ_BUFFER_BYTES: usize = 64 * 1024;
+/// The number of bytes that an error message quotes from a line that is not a record.
+const MAX_QUOTED_BYTES: usize = 120;
 
-/// An attached agent; it ends when this is dropped.
+type AgentOutput = BufReader<Pin<Box<dyn AsyncRead + Send>>>;
+
+/// The connection to an attached agent. The agent ends when this is dropped.
 pub(super) struct Link {
-    stdin: tokio::sync::Mutex<std::pin::Pin<Box<dyn AsyncWrite + Send>>>,
+    stdin: tokio::sync::Mutex<Pin<Box<dyn AsyncWrite + Send>>>,
     routes: Arc<Mutex<Routes>>,
-    next: AtomicU64,
+    next_id: AtomicU64,
     reader: JoinHandle<()>,
-    /// The wall clock at the zero of the agent's clock.
+    /// The wall clock time at which the agent's monotonic clock was zero.
     pub(super) zero_unix_ns: u64,
 }
 
+/// Tells the reader task where to send each record.
 #[derive(Debug, Default)]
 struct Routes {
+    /// The channel of each running request, by its id.
     open: HashMap<u64, mpsc::UnboundedSender<What>>,
+    /// How the agent's output ended. `None` while the agent runs.
     ended: Option<String>,
 }
 
-/// The records of one request.
+/// Receives the records with which the agent answers one request.
 #[derive(Debug)]
 pub(super) struct Records {
     pub(super) id: u64,
+    /// Describes the request in error messages.
     doing: String,
     receiver: mpsc::UnboundedReceiver<What>,
     routes: Arc<Mutex<Routes>>,
 }
 
 impl Link {
-    /// Waits for the agent's first word.
+    /// Starts to read the agent's output, and waits for its greeting.
     pub(super) async fn open(attached: Attached) -> Result<Self, TrafficError> {
         let routes = Arc::new(Mutex::new(Routes::default()));
         let (sender, receiver) = mpsc::unbounded_channel();
-        lock(&routes).open.insert(0, sender);
-        let reader = tokio::spawn(read(
-            BufReader::with_capacity(64 * 1024, attached.stdout),
-            Arc::clone(&routes),
-        ));
-        let mut records = Records {
-            id: 0,
+        lock(&routes).open.insert(GREETING_ID, sender);
+        let output = BufReader::with_capacity(READ_BUFFER_BYTES, attached.stdout);
+        let reader = tokio::spawn(route_records(output, Arc::clone(&routes)));
+
+        let mut greeting = Records {
+            id: GREETING_ID,
             doing: "attaching to the client pod".into(),
             receiver,
             routes: Arc::clone(&routes),
         };
-        let stdin = tokio::sync::Mutex::new(attached.stdin);
-        let mut link = Self { stdin, routes, next: AtomicU64::new(1), reader, zero_unix_ns: 0 };
-        match records.within(START).await? {
+        let mut link = Self {
+            stdin: tokio::sync::Mutex::new(attached.stdin),
+            routes,
+            next_id: AtomicU64::new(GREETING_ID + 1),
+            reader,
+            zero_unix_ns: 0,
+        };
+
+        match greeting.within(AGENT_TIMEOUT).await? {
             What::Hello { protocol: PROTOCOL, wall_unix_ns } => link.zero_unix_ns = wall_unix_ns,
             What::Hello { protocol, .. } => {
                 return Err(TrafficError::Version { ours: PROTOCOL, theirs: protocol });
             }
-            other => return Err(records.unexpected(&other)),
+            other => return Err(greeting.unexpected(&other)),
         }
         Ok(link)
     }
 
-    /// Whether nothing can be asked any more.
+    /// Whether the agent's output has ended, so that no more requests can be made.
     pub(super) fn has_ended(&self) -> bool {
         lock(&self.routes).ended.is_some()
     }
 
-    /// Sends a request.
+    /// Sends a request, and returns the receiver of its records. `doing` describes the request in
+    /// error messages.
     pub(super) async fn ask(
         &self,
         doing: impl Into<String>,
         op: Op,
     ) -> Result<Records, TrafficError> {
         let doing = doing.into();
-        let id = self.next.fetch_add(1, Ordering::Relaxed);
+        let ended_error = |how: String| TrafficError::Ended { doing: doing.clone(), how };
+
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = mpsc::unbounded_channel();
-        let ended = |how: String| TrafficError::Ended { doing: doing.clone(), how };
         {
             let mut routes = lock(&self.routes);
             if let Some(how) = &routes.ended {
-                return Err(ended(how.clone()));
+                return Err(ended_error(how.clone()));
             }
             routes.open.insert(id, sender);
         }
-        let mut line =
-            serde_json::to_vec(&Request { id, op }).map_err(|error| ended(error.to_string()))?;
+
+        let mut line = serde_json::to_vec(&Request { id, op })
+            .map_err(|error| ended_error(error.to_string()))?;
         line.push(b'\n');
+
         let mut stdin = self.stdin.lock().await;
-        let written = async {
+        let write_line = async {
             stdin.write_all(&line).await?;
             stdin.flush().await
         };
-        match timeout(START, written).await {
-            Ok(written) => {
-                written.map_err(|error| ended(format!("it takes no requests: {error}")))?;
-            }
-            Err(_) => return Err(TrafficError::Silent { doing, waited: START }),
-        }
+        let Ok(write_result) = timeout(AGENT_TIMEOUT, write_line).await else {
+            return Err(TrafficError::Silent { doing, waited: AGENT_TIMEOUT });
+        };
+        write_result.map_err(|error| ended_error(format!("it takes no requests: {error}")))?;
+
         Ok(Records { id, doing, receiver, routes: Arc::clone(&self.routes) })
     }
 }
@@ -123,13 +147,14 @@ impl Drop for Link {
 }
 
 impl Records {
-    /// The next record, whenever it comes; an error where the agent has ended before `done`.
+    /// Waits for the next record, without a time limit. Fails if the request has failed, or if the
+    /// agent has ended before its `done` record.
     pub(super) async fn next(&mut self) -> Result<What, TrafficError> {
         match self.receiver.recv().await {
             Some(What::Failed { reason }) => {
                 Err(TrafficError::Agent { doing: self.doing.clone(), reason })
             }
-            Some(what) => Ok(what),
+            Some(record) => Ok(record),
             None => {
                 let how =
                     lock(&self.routes).ended.clone().unwrap_or_else(|| "its stream was cut".into());
@@ -138,22 +163,23 @@ impl Records {
         }
     }
 
-    /// The next record, which must come within the limit.
+    /// Waits for the next record, and fails if it does not come within the limit.
     pub(super) async fn within(&mut self, limit: Duration) -> Result<What, TrafficError> {
-        let what = format!("the answer to {}", self.doing);
-        match at_most(limit, &what, self.next()).await {
-            Some(next) => next,
+        let awaited = format!("the answer to {}", self.doing);
+        match at_most(limit, &awaited, self.next()).await {
+            Some(result) => result,
             None => Err(TrafficError::Silent { doing: self.doing.clone(), waited: limit }),
         }
     }
 
-    /// The one record of a request that has one, after its `done`.
+    /// Returns the record of a request that has exactly one, once its `done` record has followed.
     pub(super) async fn only(mut self, limit: Duration) -> Result<What, TrafficError> {
-        let what = self.within(limit).await?;
-        self.done(limit).await.map(|()| what)
+        let record = self.within(limit).await?;
+        self.done(limit).await?;
+        Ok(record)
     }
 
-    /// Waits for the `done` of a request that has nothing more to say.
+    /// Waits for the `done` record, and fails if any other record comes first.
     pub(super) async fn done(&mut self, limit: Duration) -> Result<(), TrafficError> {
         match self.within(limit).await? {
             What::Done => Ok(()),
@@ -161,11 +187,9 @@ impl Records {
         }
     }
 
-    pub(super) fn unexpected(&self, what: &What) -> TrafficError {
-        TrafficError::Agent {
-            doing: self.doing.clone(),
-            reason: format!("the agent sent {what:?}, which does not belong here"),
-        }
+    /// Returns the error for a record that does not belong to this kind of request.
+    pub(super) fn unexpected(&self, record: &What) -> TrafficError {
+        unexpected_record(&self.doing, record)
     }
 }
 
@@ -175,44 +199,62 @@ impl Drop for Records {
     }
 }
 
-async fn read(
-    mut lines: BufReader<std::pin::Pin<Box<dyn tokio::io::AsyncRead + Send>>>,
-    routes: Arc<Mutex<Routes>>,
-) {
+pub(super) fn unexpected_record(doing: &str, record: &What) -> TrafficError {
+    TrafficError::Agent {
+        doing: doing.into(),
+        reason: format!("the agent sent {record:?}, which does not belong here"),
+    }
+}
+
+/// Passes each record of the agent to its request. When the output ends, closes all requests.
+async fn route_records(mut output: AgentOutput, routes: Arc<Mutex<Routes>>) {
     let mut line = Vec::new();
-    let how = loop {
-        line.clear();
-        match lines.read_until(b'\n', &mut line).await {
-            Ok(0) => break "its output ended".to_owned(),
-            Ok(_) if line.last() != Some(&b'\n') => {
-                break "its output was cut within a line".to_owned();
-            }
-            Ok(_) => {}
-            Err(error) => break format!("its output cannot be read: {error}"),
-        }
-        let Record { id, what } = match serde_json::from_slice(&line) {
+    let end_reason = loop {
+        let Record { id, what } = match read_record(&mut output, &mut line).await {
             Ok(record) => record,
-            Err(error) => {
-                let start = String::from_utf8_lossy(&line[..line.len().min(120)]).into_owned();
-                break format!("it sent something that is no record: {error}: {start:?}");
-            }
+            Err(reason) => break reason,
         };
+
         let mut routes = lock(&routes);
-        let done = matches!(what, What::Done);
-        // Records of a request that nobody waits for any more are dropped.
-        if let Some(route) = routes.open.get(&id) {
-            let _ = route.send(what);
+        let is_last = matches!(what, What::Done);
+        // A record is dropped if its request is no longer awaited.
+        if let Some(sender) = routes.open.get(&id) {
+            let _ = sender.send(what);
         }
-        if done {
+        if is_last {
             routes.open.remove(&id);
         }
     };
+
     let mut routes = lock(&routes);
-    routes.ended = Some(how);
+    routes.ended = Some(end_reason);
     routes.open.clear();
 }
 
-/// What another task left of it when it panicked is still whole.
+/// Reads the next record, with `line` as the buffer. The error says how the agent's output ended.
+async fn read_record(output: &mut AgentOutput, line: &mut Vec<u8>) -> Result<Record, String> {
+    line.clear();
+    let length = output
+        .read_until(b'\n', line)
+        .await
+        .map_err(|error| format!("its output cannot be read: {error}"))?;
+    if length == 0 {
+        return Err("its output ended".to_owned());
+    }
+    if line.last() != Some(&b'\n') {
+        return Err("its output was cut within a line".to_owned());
+    }
+
+    match serde_json::from_slice(line) {
+        Ok(record) => Ok(record),
+        Err(error) => {
+            let start = String::from_utf8_lossy(&line[..length.min(MAX_QUOTED_BYTES)]);
+            Err(format!("it sent something that is no record: {error}: {start:?}"))
+        }
+    }
+}
+
+/// Locks the mutex even if it is poisoned: a task that panicked has left the data consistent.
 pub(super) fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,5 +1,7 @@
-//! Calls tools of MCP servers as their own clients do: rmcp's client, whose HTTP goes through the
-//! client pod.
+//! Lists and calls the tools of MCP (Model Context Protocol) servers, as their real clients do.
+//!
+//! It uses the client of the `rmcp` crate, with a transport that sends each HTTP request through
+//! the client pod.
 
 use super::{Client, HttpAnswer, HttpRequest, Limits, TrafficError};
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -29,20 +31,22 @@ use std::{
     sync::Arc,
 };
 
-const SESSION: &str = "mcp-session-id";
+const SESSION_HEADER: &str = "mcp-session-id";
 /// Longer than the 30 seconds for which connection pools usually wait for a database.
 const LIMITS: Limits = Limits { answer_ms: 45_000, ..Limits::PATIENT };
+/// The number of characters that an error message quotes from the body of an answer.
+const MAX_QUOTED_CHARS: usize = 200;
 
-/// What became of a call.
+/// The result of calling a tool.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Called {
-    /// What the tool answers: its structured content where it has one, else its text.
+    /// The tool's answer: its structured content if there is any, and otherwise its text.
     Done(Value),
-    /// The tool, or the server before it, says why it did nothing.
+    /// The tool or the server refused the call, with this reason.
     Refused(String),
-    /// No session came about, so that the tool was not called.
+    /// No session could be opened, so the tool was not called.
     Unreached(String),
-    /// No answer came, or none that is MCP.
+    /// No answer came, or the answer was not MCP.
     Failed(String),
 }
 
@@ -57,19 +61,19 @@ impl fmt::Display for Called {
     }
 }
 
-/// Where a server speaks MCP's Streamable HTTP.
+/// The address of a server that offers MCP over Streamable HTTP.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct McpEndpoint {
-    /// `http://host:port/path`.
+    /// The URL, as `http://host:port/path`.
     pub url: String,
-    /// Sent with every request.
+    /// The headers that are sent with every request.
     pub headers: BTreeMap<String, String>,
 }
 
 /// A tool that a server offers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tool {
-    /// Its name.
+    /// The name by which the tool is called.
     pub name: String,
     /// The JSON Schema of its arguments.
     pub input_schema: Value,
@@ -103,15 +107,11 @@ impl Client {
         tool: &str,
         arguments: Value,
     ) -> Result<Called, TrafficError> {
-        self.call_tool_at(
-            &McpEndpoint { url: url.to_owned(), headers: BTreeMap::new() },
-            tool,
-            arguments,
-        )
-        .await
+        let endpoint = McpEndpoint { url: url.to_owned(), headers: BTreeMap::new() };
+        self.call_tool_at(&endpoint, tool, arguments).await
     }
 
-    /// The same with headers.
+    /// Like [`Self::call_tool`], and also sends the endpoint's headers.
     ///
     /// # Errors
     /// The agent is gone.
@@ -125,19 +125,21 @@ impl Client {
         if let Value::Object(arguments) = arguments {
             call = call.with_arguments(arguments);
         }
-        Ok(
-            match self
-                .in_session(endpoint, |peer| async move { peer.call_tool(call).await })
-                .await?
-            {
-                Ok(Ok(answer)) => answered(&answer),
-                Ok(Err(ServiceError::McpError(error))) => {
-                    Called::Refused(format!("{} ({})", error.message, error.code.0))
-                }
-                Ok(Err(error)) => Called::Failed(HttpFailure::of_request(error).reason),
-                Err(failure) => Called::Unreached(failure.reason),
-            },
-        )
+
+        let session_result =
+            self.in_session(endpoint, |peer| async move { peer.call_tool(call).await }).await?;
+        let call_result = match session_result {
+            Ok(call_result) => call_result,
+            Err(failure) => return Ok(Called::Unreached(failure.reason)),
+        };
+
+        Ok(match call_result {
+            Ok(answer) => convert_tool_result(&answer),
+            Err(ServiceError::McpError(error)) => {
+                Called::Refused(format!("{} ({})", error.message, error.code.0))
+            }
+            Err(error) => Called::Failed(HttpFailure::from_request_error(error).reason),
+        })
     }
 
     /// Asks the server for its tools.
@@ -145,14 +147,13 @@ impl Client {
     /// # Errors
     /// The agent is gone.
     pub async fn list_tools(&self, endpoint: &McpEndpoint) -> Result<Listed, TrafficError> {
-        let tool = |tool: rmcp::model::Tool| Tool {
-            name: tool.name.into(),
-            input_schema: tool.input_schema.as_ref().clone().into(),
-        };
-        let listed =
+        let session_result =
             self.in_session(endpoint, |peer| async move { peer.list_all_tools().await }).await?;
-        Ok(match listed.and_then(|answer| answer.map_err(HttpFailure::of_request)) {
-            Ok(tools) => Listed::Tools(tools.into_iter().map(tool).collect()),
+        let list_result =
+            session_result.and_then(|answer| answer.map_err(HttpFailure::from_request_error));
+
+        Ok(match list_result {
+            Ok(tools) => Listed::Tools(tools.into_iter().map(convert_tool).collect()),
             Err(HttpFailure { status: Some(status @ ..500), reason }) => {
                 Listed::Rejected { status, reason }
             }
@@ -160,18 +161,18 @@ impl Client {
         })
     }
 
-    /// The inner error is why no session was opened.
+    /// Opens a session, runs `request` in it, and closes it. The inner error says why no session
+    /// could be opened.
     async fn in_session<F: Future>(
         &self,
         endpoint: &McpEndpoint,
         request: impl FnOnce(Peer<RoleClient>) -> F,
     ) -> Result<Result<F::Output, HttpFailure>, TrafficError> {
         let config = StreamableHttpClientTransportConfig::with_uri(endpoint.url.as_str());
-        let transport = StreamableHttpClientTransport::with_client(
-            ThroughPod(self.clone(), endpoint.headers.clone()),
-            config,
-        );
+        let http_client = PodHttpClient { client: self.clone(), headers: endpoint.headers.clone() };
+        let transport = StreamableHttpClientTransport::with_client(http_client, config);
         let doing = format!("a request to {}", endpoint.url);
+
         let answer = match ClientConfig::default().serve(transport).await {
             Ok(mut session) => {
                 let answer = request(session.peer().clone()).await;
@@ -182,19 +183,20 @@ impl Client {
                 Ok(answer)
             }
             Err(ClientInitializeError::TransportError { error, .. }) => {
-                Err(HttpFailure::of_transport(error))
+                Err(HttpFailure::from_transport_error(error))
             }
             Err(error) => Err(HttpFailure { status: None, reason: error.to_string() }),
         };
+
         if self.has_ended() {
-            Err(TrafficError::Ended { doing, how: "the client pod is gone".into() })
-        } else {
-            Ok(answer)
+            return Err(TrafficError::Ended { doing, how: "the client pod is gone".into() });
         }
+        Ok(answer)
     }
 }
 
-/// Why a request got no MCP answer. rmcp's own messages contain the names of Rust types.
+/// Why a request got no MCP answer. It replaces rmcp's own messages, which contain the names of
+/// Rust types.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{reason}")]
 struct HttpFailure {
@@ -203,45 +205,63 @@ struct HttpFailure {
 }
 
 impl HttpFailure {
-    fn of_transport(DynamicTransportError { error, .. }: DynamicTransportError) -> Self {
-        match error.downcast_ref::<Problem>() {
+    /// Describes an answer that is not MCP by its status and the start of its body.
+    fn from_answer(answer: &HttpAnswer) -> Self {
+        let body = String::from_utf8_lossy(&answer.body);
+        let start: String = body.chars().take(MAX_QUOTED_CHARS).collect();
+        let words: Vec<&str> = start.split_whitespace().collect();
+        let reason = format!("status {}: {}", answer.status, words.join(" "));
+        Self { status: Some(answer.status), reason }
+    }
+
+    fn from_transport_error(DynamicTransportError { error, .. }: DynamicTransportError) -> Self {
+        match error.downcast_ref::<McpHttpError>() {
             Some(StreamableHttpError::Client(failure)) => failure.clone(),
             _ => Self { status: None, reason: error.to_string() },
         }
     }
 
-    fn of_request(error: ServiceError) -> Self {
+    fn from_request_error(error: ServiceError) -> Self {
         match error {
-            ServiceError::TransportSend(error) => Self::of_transport(error),
+            ServiceError::TransportSend(error) => Self::from_transport_error(error),
             other => Self { status: None, reason: other.to_string() },
         }
     }
 }
 
-fn answered(answer: &CallToolResult) -> Called {
-    let text = || {
-        answer
-            .content
-            .iter()
-            .filter_map(|block| block.as_text())
-            .map(|text| text.text.as_str())
-            .collect::<Vec<_>>()
-            .join("\n")
-    };
-    if answer.is_error == Some(true) {
-        return Called::Refused(text());
-    }
-    Called::Done(answer.structured_content.clone().unwrap_or_else(|| text().into()))
+fn convert_tool(tool: rmcp::model::Tool) -> Tool {
+    Tool { name: tool.name.into(), input_schema: tool.input_schema.as_ref().clone().into() }
 }
 
-/// rmcp's way to a server: each request through the agent in the client pod, whose answers come
-/// whole.
+fn convert_tool_result(result: &CallToolResult) -> Called {
+    if result.is_error == Some(true) {
+        return Called::Refused(joined_text(result));
+    }
+    match &result.structured_content {
+        Some(content) => Called::Done(content.clone()),
+        None => Called::Done(joined_text(result).into()),
+    }
+}
+
+/// Returns the text blocks of the result, one per line.
+fn joined_text(result: &CallToolResult) -> String {
+    let blocks = result.content.iter().filter_map(|block| block.as_text());
+    let texts: Vec<&str> = blocks.map(|block| block.text.as_str()).collect();
+    texts.join("\n")
+}
+
+/// The HTTP client for rmcp. It sends each request through the agent in the client pod, which
+/// returns only complete answers and does not stream them.
 #[derive(Clone)]
-struct ThroughPod(Client, BTreeMap<String, String>);
+struct PodHttpClient {
+    client: Client,
+    /// Sent with every request.
+    headers: BTreeMap<String, String>,
+}
 
-type Problem = StreamableHttpError<HttpFailure>;
+type McpHttpError = StreamableHttpError<HttpFailure>;
 
-impl ThroughPod {
+impl PodHttpClient {
     async fn send(
         &self,
         method: &str,
@@ -249,35 +269,50 @@ impl ThroughPod {
         session: Option<&str>,
         headers: &HashMap<HeaderName, HeaderValue>,
         body: Vec<u8>,
-    ) -> Result<HttpAnswer, Problem> {
+    ) -> Result<HttpAnswer, McpHttpError> {
         let text = |value: &HeaderValue| String::from_utf8_lossy(value.as_bytes()).into_owned();
         let mut headers: Vec<(String, String)> =
             headers.iter().map(|(name, value)| (name.to_string(), text(value))).collect();
         headers.push(("Accept".into(), "application/json, text/event-stream".into()));
-        headers.extend(session.map(|session| (SESSION.into(), session.into())));
-        headers.extend(self.1.clone());
+        if let Some(session) = session {
+            headers.push((SESSION_HEADER.into(), session.into()));
+        }
+        headers.extend(self.headers.clone());
+
         let mut request =
             HttpRequest { method: method.into(), url: url.into(), headers, body, limits: LIMITS };
         let answer = self.exchange(&request).await?;
+
         // Many frameworks redirect between `/mcp` and `/mcp/`. No other redirect is followed.
         if !matches!(answer.status, 307 | 308) {
             return Ok(answer);
         }
-        request.url = url.strip_suffix('/').map_or_else(|| format!("{url}/"), ToOwned::to_owned);
+        request.url = match url.strip_suffix('/') {
+            Some(without_slash) => without_slash.to_owned(),
+            None => format!("{url}/"),
+        };
         self.exchange(&request).await
     }
 
-    async fn exchange(&self, request: &HttpRequest) -> Result<HttpAnswer, Problem> {
-        let answer = self.0.http(request).await.unwrap_or_else(|error| Err(error.to_string()));
-        answer.map_err(|reason| StreamableHttpError::Client(HttpFailure { status: None, reason }))
+    async fn exchange(&self, request: &HttpRequest) -> Result<HttpAnswer, McpHttpError> {
+        let reason = match self.client.http(request).await {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(reason)) => reason,
+            Err(error) => error.to_string(),
+        };
+        Err(StreamableHttpError::Client(HttpFailure { status: None, reason }))
     }
 }
 
 fn header<'answer>(answer: &'answer HttpAnswer, name: &str) -> Option<&'answer str> {
-    answer.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+    answer
+        .headers
+        .iter()
+        .find(|(header_name, _)| header_name == name)
+        .map(|(_, value)| value.as_str())
 }
 
-impl StreamableHttpClient for ThroughPod {
+impl StreamableHttpClient for PodHttpClient {
     type Error = HttpFailure;
 
     async fn post_message(
@@ -287,11 +322,11 @@ impl StreamableHttpClient for ThroughPod {
         session_id: Option<Arc<str>>,
         _: Option<String>,
         headers: HashMap<HeaderName, HeaderValue>,
-    ) -> Result<StreamableHttpPostResponse, Problem> {
-        let answer = self
-            .send("POST", &uri, session_id.as_deref(), &headers, serde_json::to_vec(&message)?)
-            .await?;
-        let session = header(&answer, SESSION).map(ToOwned::to_owned);
+    ) -> Result<StreamableHttpPostResponse, McpHttpError> {
+        let body = serde_json::to_vec(&message)?;
+        let answer = self.send("POST", &uri, session_id.as_deref(), &headers, body).await?;
+
+        let session = header(&answer, SESSION_HEADER).map(ToOwned::to_owned);
         match answer.status {
             202 | 204 => return Ok(StreamableHttpPostResponse::Accepted),
             200 if matches!(message, ClientJsonRpcMessage::Notification(_)) => {
@@ -300,31 +335,19 @@ impl StreamableHttpClient for ThroughPod {
             404 if session_id.is_some() => return Err(StreamableHttpError::SessionExpired),
             _ => {}
         }
-        if header(&answer, "content-type").is_some_and(|kind| kind.starts_with("text/event-stream"))
-        {
+
+        let content_type = header(&answer, "content-type").unwrap_or_default();
+        if content_type.starts_with("text/event-stream") {
             let body = stream::once(async { Ok::<_, Infallible>(Cursor::new(answer.body)) });
-            return Ok(StreamableHttpPostResponse::Sse(
-                SseStream::from_bytes_stream(Box::pin(body)).boxed(),
-                session,
-            ));
+            let events = SseStream::from_bytes_stream(Box::pin(body)).boxed();
+            return Ok(StreamableHttpPostResponse::Sse(events, session));
         }
+
+        // These statuses are failures even if the body is a JSON-RPC message.
+        let is_rejected = matches!(answer.status, 401 | 403 | 404 | 421);
         match serde_json::from_slice::<ServerJsonRpcMessage>(&answer.body) {
-            Ok(message) if !matches!(answer.status, 401 | 403 | 404 | 421) => {
-                Ok(StreamableHttpPostResponse::Json(message, session))
-            }
-            _ => {
-                let start: String =
-                    String::from_utf8_lossy(&answer.body).chars().take(200).collect();
-                let reason = format!(
-                    "status {}: {}",
-                    answer.status,
-                    start.split_whitespace().collect::<Vec<_>>().join(" ")
-                );
-                Err(StreamableHttpError::Client(HttpFailure {
-                    status: Some(answer.status),
-                    reason,
-                }))
-            }
+            Ok(reply) if !is_rejected => Ok(StreamableHttpPostResponse::Json(reply, session)),
+            _ => Err(StreamableHttpError::Client(HttpFailure::from_answer(&answer))),
         }
     }
 
@@ -334,11 +357,12 @@ impl StreamableHttpClient for ThroughPod {
         session_id: Arc<str>,
         _: Option<String>,
         headers: HashMap<HeaderName, HeaderValue>,
-    ) -> Result<(), Problem> {
+    ) -> Result<(), McpHttpError> {
         self.send("DELETE", &uri, Some(&session_id), &headers, Vec::new()).await.map(drop)
     }
 
-    /// Nobody listens for what a server says unasked: a client may do without.
+    /// Opens no stream for messages that the server sends on its own. That stream is optional for a
+    /// client.
     async fn get_stream(
         &self,
         _: Arc<str>,
@@ -346,7 +370,7 @@ impl StreamableHttpClient for ThroughPod {
         _: Option<String>,
         _: Option<String>,
         _: HashMap<HeaderName, HeaderValue>,
-    ) -> Result<BoxStream<'static, Result<Sse, SseError>>, Problem> {
+    ) -> Result<BoxStream<'static, Result<Sse, SseError>>, McpHttpError> {
         Err(StreamableHttpError::ServerDoesNotSupportSse)
     }
 }

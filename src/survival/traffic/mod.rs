@@ -1,9 +1,10 @@
 //! Clients that run in a pod: what they send, what becomes of each write, and what of it is still
 //! there afterwards.
 //!
-//! The *agent* runs inside a client pod and speaks to Redis through the pod's own resolver and
-//! network; the *client* drives it from the harness; the *ledger* holds every write with its fate,
-//! and is compared with what Redis has. Nothing here breaks anything: that is `fault`.
+//! The *agent* runs inside a client pod and talks to Redis through the pod's own DNS resolver and
+//! network. The *client* drives the agent from this program. The *ledger* holds every write with
+//! its outcome, and is later compared with the data in Redis. Faults are injected elsewhere, in
+//! `fault`.
 
 pub mod agent;
 mod client;

@@ -1,5 +1,7 @@
-//! Servers that are looked at while something happens to them: who was master, who took writes, and
-//! whom Sentinels named, on one clock.
+//! Polls servers from the client pod while faults happen, and records their roles over time.
+//!
+//! The record shows on one clock which server was master, which accepted writes, and which master
+//! the Sentinels reported.
 
 use super::{
     Client, Endpoint, TrafficError,
@@ -9,76 +11,113 @@ use super::{
 use serde::Serialize;
 use std::{fmt, time::Duration};
 
-/// How often each server is asked.
-const EVERY: Duration = Duration::from_millis(50);
-/// A server that is silent for no longer than this was busy, and not gone.
-const HICCUP: Duration = Duration::from_secs(1);
-/// What a busy machine may add when it ends.
-const GRACE: Duration = Duration::from_secs(15);
+/// How often each server is asked for its role.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// A server that is silent for less than this was only busy, not down.
+const MAX_HICCUP: Duration = Duration::from_secs(1);
+/// The extra time that a busy machine may need to stop observing.
+const STOP_GRACE: Duration = Duration::from_secs(15);
 
-/// A time in which a server stood alike.
+/// A period in which a server kept the same role.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Span {
-    /// Which server, as it was called.
+    /// The [`Observable::name`] of the server.
     pub server: String,
-    /// It is a Sentinel.
+    /// Whether the server is a Sentinel.
     pub sentinel: bool,
-    /// How it stood.
+    /// The role that the server reported.
     #[serde(flatten)]
     pub standing: Standing,
-    /// When it first said so; nanoseconds since the epoch, by the agent's clock.
+    /// When it first reported this role, in nanoseconds since the epoch by the agent's clock.
     pub from_unix_ns: u64,
-    /// When it was last asked and still said so.
+    /// When it was last asked and still reported this role.
     pub until_unix_ns: u64,
 }
 
-/// What was seen of all servers.
+impl Span {
+    fn is_master(&self) -> bool {
+        matches!(self.standing, Standing::Writable | Standing::Master { .. })
+    }
+
+    /// Whether the server was silent so briefly that it was only busy.
+    fn is_hiccup(&self) -> bool {
+        let length = Duration::from_nanos(self.until_unix_ns.saturating_sub(self.from_unix_ns));
+        self.standing == Standing::Silent && length < MAX_HICCUP
+    }
+}
+
+/// The roles of all observed servers over time, and the events of the Sentinels.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Observation {
-    /// In the order in which they ended.
+    /// The spans of all servers, in the order in which they ended.
     pub spans: Vec<Span>,
-    /// In the order in which they were heard.
+    /// The Sentinel events, in the order in which they were received.
     pub published: Vec<Published>,
 }
 
-/// What a Sentinel published.
+/// An event that a Sentinel published.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Published {
-    /// Which Sentinel, as it was called.
+    /// The [`Observable::name`] of the Sentinel.
     pub sentinel: String,
-    /// What happened: `+sdown`, `+switch-master`.
+    /// The type of the event, such as `+sdown` or `+switch-master`.
     pub channel: String,
-    /// To whom: `master mymaster 10.0.0.1 6379`.
+    /// The subject of the event, such as `master mymaster 10.0.0.1 6379`.
     pub message: String,
-    /// When it was heard; nanoseconds since the epoch, by the agent's clock.
+    /// When it was received, in nanoseconds since the epoch by the agent's clock.
     pub at_unix_ns: u64,
 }
 
-/// Two servers that took writes at once.
+/// A period in which two servers accepted writes at the same time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TwoWritable<'o> {
-    /// Their names.
+    /// The names of the servers.
     pub servers: [&'o str; 2],
-    /// When the second one began to; nanoseconds since the epoch.
+    /// When the second server began to accept writes, in nanoseconds since the epoch.
     pub from_unix_ns: u64,
-    /// When the first one ended.
+    /// When one of them stopped accepting writes.
     pub until_unix_ns: u64,
 }
 
 impl TwoWritable<'_> {
-    /// How long they did.
+    /// Returns how long both servers accepted writes.
     #[must_use]
     pub fn time(&self) -> Duration {
         Duration::from_nanos(self.until_unix_ns - self.from_unix_ns)
     }
 }
 
-/// Servers that are being looked at. Dropped, it ends with the agent.
+/// A period in which one server accepted writes.
+struct WritablePeriod<'o> {
+    server: &'o str,
+    from_unix_ns: u64,
+    until_unix_ns: u64,
+}
+
+impl<'o> WritablePeriod<'o> {
+    /// Returns the time that both periods share, if they belong to different servers.
+    fn overlap(&self, other: &Self) -> Option<TwoWritable<'o>> {
+        let from_unix_ns = self.from_unix_ns.max(other.from_unix_ns);
+        let until_unix_ns = self.until_unix_ns.min(other.until_unix_ns);
+        if self.server == other.server || until_unix_ns <= from_unix_ns {
+            return None;
+        }
+        Some(TwoWritable { servers: [self.server, other.server], from_unix_ns, until_unix_ns })
+    }
+}
+
+/// A running observation of servers. If it is dropped, the polling goes on until the agent ends.
 pub struct Observing {
     client: Client,
     records: Records,
-    /// The name of each server, and whether it is a Sentinel.
-    servers: Vec<(String, bool)>,
+    /// In the order of the request. The agent refers to a server by its index.
+    servers: Vec<ObservedServer>,
+}
+
+#[derive(Clone, Default)]
+struct ObservedServer {
+    name: String,
+    is_sentinel: bool,
 }
 
 impl fmt::Debug for Observing {
@@ -87,152 +126,140 @@ impl fmt::Debug for Observing {
     }
 }
 
-/// A server to be looked at.
+/// A server to observe.
 #[derive(Clone, Debug)]
 pub struct Observable {
-    /// As it is called in what was seen.
+    /// The name of the server in the [`Observation`].
     pub name: String,
-    /// Where it is.
+    /// The address and login of the server.
     pub endpoint: Endpoint,
-    /// The host's name, if it has one that outlives its address.
+    /// The host name, if the server has one that outlives its IP address.
     pub host: Option<String>,
-    /// It is a Sentinel, and is asked for the master of this name.
+    /// For a Sentinel, the name of the master to ask it about. `None` for a Redis.
     pub sentinel_of: Option<String>,
 }
 
 impl Client {
-    /// Looks at the servers twenty times a second until it is asked to stop.
+    /// Starts to poll the servers twenty times a second, until [`Observing::stop`] is called.
     ///
     /// # Errors
     /// The agent is gone.
     pub async fn observe(&self, servers: Vec<Observable>) -> Result<Observing, TrafficError> {
-        let (known, servers) = servers
-            .into_iter()
-            .map(|server| {
-                let (address, name) =
-                    (self.seen(&server.endpoint), server.host.map(|host| self.host(&host)));
-                (
-                    (server.name, server.sentinel_of.is_some()),
-                    Server { address, name, sentinel_of: server.sentinel_of },
-                )
-            })
-            .unzip();
-        let every_ms = u64::try_from(EVERY.as_millis()).unwrap_or(u64::MAX);
-        let records = self
-            .link
-            .ask("observing", Op::Observe { servers, every_ms, limits: Limits::default() })
-            .await?;
-        Ok(Observing { client: self.clone(), records, servers: known })
+        let mut observed = Vec::new();
+        let mut requested = Vec::new();
+        for Observable { name, endpoint, host, sentinel_of } in servers {
+            observed.push(ObservedServer { name, is_sentinel: sentinel_of.is_some() });
+            requested.push(Server {
+                address: self.seen(&endpoint),
+                name: host.map(|host| self.host(&host)),
+                sentinel_of,
+            });
+        }
+
+        let every_ms = u64::try_from(POLL_INTERVAL.as_millis()).unwrap_or(u64::MAX);
+        let op = Op::Observe { servers: requested, every_ms, limits: Limits::default() };
+        let records = self.link.ask("observing", op).await?;
+        Ok(Observing { client: self.clone(), records, servers: observed })
     }
 }
 
 impl Observing {
-    /// Ends it and gives everything that was seen.
+    /// Stops polling, and returns everything that was observed.
     ///
     /// # Errors
-    /// The agent is gone, and with it what it saw last.
+    /// The agent is gone, and its latest observations are lost.
     pub async fn stop(mut self) -> Result<Observation, TrafficError> {
         self.client.stop(self.records.id).await?;
-        let zero = self.client.link.zero_unix_ns;
-        let mut seen = Observation::default();
+
+        let zero_unix_ns = self.client.link.zero_unix_ns;
+        let mut observation = Observation::default();
         loop {
-            match self.records.within(Limits::default().exchange() + GRACE).await? {
+            match self.records.within(Limits::default().exchange() + STOP_GRACE).await? {
                 What::Observed(Observed { server, standing, from_ns, until_ns }) => {
-                    let (server, sentinel) = self.servers.get(server).cloned().unwrap_or_default();
-                    let (from_unix_ns, until_unix_ns) = (zero + from_ns, zero + until_ns);
-                    seen.spans.push(Span {
-                        server,
-                        sentinel,
+                    let server = self.server_at(server);
+                    observation.spans.push(Span {
+                        server: server.name,
+                        sentinel: server.is_sentinel,
                         standing,
-                        from_unix_ns,
-                        until_unix_ns,
+                        from_unix_ns: zero_unix_ns + from_ns,
+                        until_unix_ns: zero_unix_ns + until_ns,
                     });
                 }
                 What::Published { server, channel, message, at_ns } => {
-                    let (sentinel, _) = self.servers.get(server).cloned().unwrap_or_default();
-                    seen.published.push(Published {
-                        sentinel,
+                    observation.published.push(Published {
+                        sentinel: self.server_at(server).name,
                         channel,
                         message,
-                        at_unix_ns: zero + at_ns,
+                        at_unix_ns: zero_unix_ns + at_ns,
                     });
                 }
-                What::Done => return Ok(seen),
+                What::Done => return Ok(observation),
                 other => return Err(self.records.unexpected(&other)),
             }
         }
     }
+
+    fn server_at(&self, index: usize) -> ObservedServer {
+        self.servers.get(index).cloned().unwrap_or_default()
+    }
 }
 
 impl Observation {
-    /// The longest time in which two servers took writes at once; both said so before and after it.
+    /// Returns the longest period in which two servers accepted writes at the same time. Both were
+    /// seen writable before and after it.
     #[must_use]
     pub fn two_writable(&self) -> Option<TwoWritable<'_>> {
-        let writable = self.writable();
-        let pairs = writable
-            .iter()
-            .enumerate()
-            .flat_map(|(at, one)| writable[at + 1..].iter().map(move |other| (one, other)));
-        pairs
-            .filter(|(one, other)| one.0 != other.0)
-            .filter_map(|(one, other)| {
-                let (from, until) = (one.1.max(other.1), one.2.min(other.2));
-                (until > from).then_some(TwoWritable {
-                    servers: [one.0, other.0],
-                    from_unix_ns: from,
-                    until_unix_ns: until,
-                })
-            })
-            .max_by_key(TwoWritable::time)
-    }
-
-    /// Each time in which a server took writes: its name, from when and until when. A look that got
-    /// no answer does not end it, and a server that was gone for a while does.
-    fn writable(&self) -> Vec<(&str, u64, u64)> {
-        let is_hiccup = |span: &Span| {
-            span.standing == Standing::Silent
-                && Duration::from_nanos(span.until_unix_ns.saturating_sub(span.from_unix_ns))
-                    < HICCUP
-        };
-        let mut spans: Vec<&Span> = self.spans.iter().filter(|span| !is_hiccup(span)).collect();
-        spans.sort_by_key(|span| (&span.server, span.from_unix_ns));
-        let mut times: Vec<(&str, u64, u64)> = Vec::new();
-        let mut before: Option<&Span> = None;
-        for span in spans {
-            if span.standing == Standing::Writable {
-                match times.last_mut() {
-                    Some(time)
-                        if before.is_some_and(|before| {
-                            before.standing == Standing::Writable && before.server == span.server
-                        }) =>
-                    {
-                        time.2 = span.until_unix_ns;
-                    }
-                    _ => times.push((&span.server, span.from_unix_ns, span.until_unix_ns)),
-                }
-            }
-            before = Some(span);
+        let periods = self.writable_periods();
+        let mut overlaps = Vec::new();
+        for (index, period) in periods.iter().enumerate() {
+            let later_periods = &periods[index + 1..];
+            overlaps.extend(later_periods.iter().filter_map(|other| period.overlap(other)));
         }
-        times
+        overlaps.into_iter().max_by_key(TwoWritable::time)
     }
 
-    /// When the server called itself master after it had done something else.
+    /// Returns each period in which a server accepted writes. A poll without an answer does not end
+    /// a period, but a longer silence does.
+    fn writable_periods(&self) -> Vec<WritablePeriod<'_>> {
+        let mut spans: Vec<&Span> = self.spans.iter().filter(|span| !span.is_hiccup()).collect();
+        spans.sort_by_key(|span| (&span.server, span.from_unix_ns));
+
+        let mut periods: Vec<WritablePeriod<'_>> = Vec::new();
+        let mut was_writable = false;
+        for span in spans {
+            if span.standing != Standing::Writable {
+                was_writable = false;
+                continue;
+            }
+
+            match periods.last_mut() {
+                Some(period) if was_writable && period.server == span.server => {
+                    period.until_unix_ns = span.until_unix_ns;
+                }
+                _ => periods.push(WritablePeriod {
+                    server: &span.server,
+                    from_unix_ns: span.from_unix_ns,
+                    until_unix_ns: span.until_unix_ns,
+                }),
+            }
+            was_writable = true;
+        }
+        periods
+    }
+
+    /// Returns the first span in which the server was master again after it had lost that role.
     #[must_use]
     pub fn again_master(&self, server: &str) -> Option<&Span> {
         let mut spans: Vec<&Span> =
             self.spans.iter().filter(|span| span.server == server).collect();
         spans.sort_by_key(|span| span.from_unix_ns);
-        let is_master =
-            |span: &&&Span| matches!(span.standing, Standing::Writable | Standing::Master { .. });
-        spans
-            .iter()
-            .skip_while(|span| !is_master(span))
-            .skip_while(is_master)
-            .find(is_master)
-            .copied()
+
+        let since_promotion = spans.into_iter().skip_while(|span| !span.is_master());
+        let mut since_demotion = since_promotion.skip_while(|span| span.is_master());
+        since_demotion.find(|span| span.is_master())
     }
 
-    /// Servers that took writes, in the order in which they began to.
+    /// Returns the servers that accepted writes, in the order in which they began to.
     #[must_use]
     pub fn masters(&self) -> Vec<&str> {
         let mut writable: Vec<&Span> =

@@ -1,131 +1,149 @@
-//! The failed writes of a ledger. Reports take no time from here: `survival::outage` also counts
-//! waits and skipped delays.
+//! Finds the outages in a ledger from its failed writes.
+//!
+//! Reports do not take their times from here. They use `survival::outage`, which also counts waits
+//! and skipped delays.
 
 use super::{Comparison, Loss, Write, agent::wire::Fate};
 use serde::Serialize;
 use std::{fmt, time::Duration};
 
-/// A time in which Redis was not there for clients.
+/// A period in which Redis was unavailable to clients.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Outage {
-    /// When the first write was sent that was not acknowledged; nanoseconds since the epoch, by the
-    /// agent's clock.
+    /// When the first failed write was sent, in nanoseconds since the epoch by the agent's clock.
     pub began_unix_ns: u64,
-    /// When the first later one was acknowledged: the end of the outage for the luckiest client.
+    /// When the first write after the first failure was acknowledged. This ends the outage for the
+    /// luckiest client.
     pub first_acknowledged_unix_ns: Option<u64>,
-    /// When the first one was acknowledged that was sent after the last failure: the end for all
+    /// When the first write after the last failure was acknowledged. This ends the outage for all
     /// clients.
     pub settled_unix_ns: Option<u64>,
-    /// A write was acknowledged after the last failure.
+    /// Whether a write was acknowledged after the last failure.
     pub recovered: bool,
-    /// Writes refused from the beginning on.
+    /// The number of refused writes since the outage began.
     pub refused: usize,
-    /// Writes of unknown fate from the beginning on.
+    /// The number of writes without an answer since the outage began.
     pub unknown: usize,
-    /// The first failure's text.
+    /// The error message of the first failed write.
     pub reason: String,
-    /// What the comparison found lost, which may be nothing; `None` before there was one.
+    /// The writes that a comparison found lost, which may be zero. `None` if no comparison was
+    /// made.
     pub loss: Option<Loss>,
 }
 
 impl Outage {
-    /// The time in which none of these writes came through, from the first failure to the last.
+    /// Returns the outage from the first failure among these writes to the last failure, or `None`
+    /// if no write failed.
     #[must_use]
     pub fn of<'w>(writes: impl IntoIterator<Item = &'w Write>) -> Option<Self> {
         let mut writes: Vec<&Write> = writes.into_iter().collect();
         writes.sort_by_key(|write| write.sent_unix_ns);
-        let first = *writes.iter().find(|write| write.is_missed())?;
-        let last = writes.iter().rev().find(|write| write.is_missed())?.answered_unix_ns;
-        // Sent after the failure was known: one that was on its way at the same time says nothing
-        // about recovery.
-        let acknowledged_after = |time: u64| {
-            let later =
-                writes.iter().filter(|write| write.is_acknowledged() && write.sent_unix_ns >= time);
-            later.map(|write| write.answered_unix_ns).min()
-        };
-        let missed = || writes.iter().filter(|write| write.is_missed());
-        let settled = acknowledged_after(last);
+        let missed: Vec<&Write> =
+            writes.iter().copied().filter(|write| write.is_missed()).collect();
+        let first_missed = missed.first()?;
+        let last_missed = missed.last()?;
+
+        let settled_unix_ns = first_acknowledged_after(&writes, last_missed);
         Some(Self {
-            began_unix_ns: first.sent_unix_ns,
-            first_acknowledged_unix_ns: acknowledged_after(first.answered_unix_ns),
-            settled_unix_ns: settled,
-            recovered: settled.is_some(),
-            refused: missed().filter(|write| matches!(write.fate, Fate::Refused { .. })).count(),
-            unknown: missed().filter(|write| write.is_unknown()).count(),
-            reason: match &first.fate {
-                Fate::Refused { reason } | Fate::Unknown { reason } => reason.clone(),
-                Fate::Acknowledged => String::new(),
-            },
+            began_unix_ns: first_missed.sent_unix_ns,
+            first_acknowledged_unix_ns: first_acknowledged_after(&writes, first_missed),
+            settled_unix_ns,
+            recovered: settled_unix_ns.is_some(),
+            refused: missed
+                .iter()
+                .filter(|write| matches!(write.fate, Fate::Refused { .. }))
+                .count(),
+            unknown: missed.iter().filter(|write| write.is_unknown()).count(),
+            reason: first_missed.failure_reason().unwrap_or_default().to_owned(),
             loss: None,
         })
     }
 
-    /// One after the other, each with what the comparison found lost over it: a fault begins
-    /// another one where Redis had served again before it. `faults_unix_ns` are in order.
+    /// Splits the writes into successive outages, each with its share of the comparison's loss.
+    ///
+    /// A fault begins a new outage only if Redis was serving again before it. `faults_unix_ns` must
+    /// be in ascending order.
     #[must_use]
     pub fn each(
         writes: &[Write],
         faults_unix_ns: &[u64],
         comparison: Option<&Comparison>,
     ) -> Vec<Self> {
-        let (mut rest, mut outages): (Vec<&Write>, _) = (writes.iter().collect(), Vec::new());
-        for fault in faults_unix_ns {
-            let (before, since): (Vec<&Write>, _) =
-                rest.iter().partition(|write| write.answered_unix_ns < *fault);
-            let outage = Self::of(before);
-            if outage.as_ref().is_none_or(|outage| {
-                outage.settled_unix_ns.is_some_and(|settled| settled <= *fault)
-            }) {
-                outages.extend(outage);
-                rest = since;
+        let mut outages = Vec::new();
+        let mut remaining: Vec<&Write> = writes.iter().collect();
+        for &fault_unix_ns in faults_unix_ns {
+            let (before_fault, since_fault): (Vec<&Write>, Vec<&Write>) =
+                remaining.iter().copied().partition(|write| write.answered_unix_ns < fault_unix_ns);
+            if let Some(outage) = Self::of(before_fault) {
+                if !outage.has_ended_by(fault_unix_ns) {
+                    continue;
+                }
+                outages.push(outage);
             }
+            remaining = since_fault;
         }
-        outages.extend(Self::of(rest));
+        outages.extend(Self::of(remaining));
+
         if let Some(comparison) = comparison {
-            Self::compare(&mut outages, comparison);
+            Self::assign_losses(&mut outages, comparison);
         }
         outages
     }
 
-    /// The longest of them.
+    fn has_ended_by(&self, unix_ns: u64) -> bool {
+        self.settled_unix_ns.is_some_and(|settled| settled <= unix_ns)
+    }
+
+    /// Returns the longest outage. An outage without an end counts as the longest.
     #[must_use]
     pub fn longest(outages: &[Self]) -> Option<&Self> {
         outages.iter().max_by_key(|outage| outage.recovery_time().unwrap_or(Duration::MAX))
     }
 
-    /// What was lost over an outage was acknowledged after the one before it had ended.
-    fn compare(outages: &mut [Self], comparison: &Comparison) {
-        let (mut from, count) = (0, outages.len());
-        for (number, outage) in outages.iter_mut().enumerate() {
-            let until = if number + 1 == count {
-                u64::MAX
-            } else {
-                outage.settled_unix_ns.unwrap_or(u64::MAX)
-            };
-            outage.loss = Some(Loss::of(
-                comparison.missed_unix_ns.iter().copied().filter(|at| (from..until).contains(at)),
-            ));
+    /// Sets the loss of each outage. A lost write belongs to an outage if it was acknowledged
+    /// between the end of the previous outage and the end of this one. The last outage also takes
+    /// all later writes.
+    fn assign_losses(outages: &mut [Self], comparison: &Comparison) {
+        let count = outages.len();
+        let mut from = 0;
+        for (index, outage) in outages.iter_mut().enumerate() {
+            let is_last = index + 1 == count;
+            let until = if is_last { u64::MAX } else { outage.settled_unix_ns.unwrap_or(u64::MAX) };
+            let missed = comparison.missed_unix_ns.iter().copied();
+            outage.loss = Some(Loss::of(missed.filter(|time| (from..until).contains(time))));
             from = until;
         }
     }
 
-    /// From the first failure until writes were acknowledged again for good; `None` while they are
-    /// not.
+    /// Returns the time from the first failure until writes were acknowledged again without further
+    /// failures (the RTO). Returns `None` if the outage has not ended.
     #[must_use]
     pub fn recovery_time(&self) -> Option<Duration> {
         self.settled_unix_ns
             .map(|settled| Duration::from_nanos(settled.saturating_sub(self.began_unix_ns)))
     }
 
-    /// From the first acknowledged write that was lost until the outage began: zero where nothing
-    /// was lost.
+    /// Returns the time from the first lost write until the outage began (the RPO), or zero if
+    /// nothing was lost.
     #[must_use]
     pub fn recovery_point(&self) -> Duration {
-        let lost = self.loss.as_ref().filter(|loss| loss.writes > 0);
-        lost.map_or(Duration::ZERO, |loss| {
-            Duration::from_nanos(self.began_unix_ns.saturating_sub(loss.first_unix_ns))
-        })
+        match &self.loss {
+            Some(loss) if loss.writes > 0 => {
+                Duration::from_nanos(self.began_unix_ns.saturating_sub(loss.first_unix_ns))
+            }
+            _ => Duration::ZERO,
+        }
     }
+}
+
+/// Returns the earliest acknowledgement of a write that was sent after this failure was known. A
+/// write that was in flight together with the failed one says nothing about recovery.
+fn first_acknowledged_after(writes: &[&Write], failed: &Write) -> Option<u64> {
+    writes
+        .iter()
+        .filter(|write| write.is_acknowledged() && write.sent_unix_ns >= failed.answered_unix_ns)
+        .map(|write| write.answered_unix_ns)
+        .min()
 }
 
 impl fmt::Display for Outage {

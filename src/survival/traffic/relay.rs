@@ -1,5 +1,7 @@
-//! Continues a connection of this machine from the client pod, so that it meets the pod's resolver,
-//! Services and policies.
+//! Relays a local TCP connection through the client pod.
+//!
+//! The agent opens the connection to Redis from inside the pod. The traffic therefore uses the
+//! pod's DNS resolver and goes through the cluster's Services and policies.
 
 use super::{
     Client, Endpoint, TrafficError,
@@ -9,13 +11,18 @@ use super::{
 use std::net::SocketAddr;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
+    net::{
+        TcpStream,
+        tcp::{ReadHalf, WriteHalf},
+    },
     sync::broadcast,
 };
 
+const BUFFER_BYTES: usize = 32 * 1024;
+
 impl Client {
     /// Passes bytes between the socket and the endpoint until one of them closes, or until
-    /// `deposed` names the server that it reached.
+    /// `former_masters` reports the server that the relay is connected to.
     ///
     /// # Errors
     /// The endpoint cannot be reached, its connection broke, or the agent is gone.
@@ -23,66 +30,99 @@ impl Client {
         &self,
         mut socket: TcpStream,
         endpoint: &Endpoint,
-        deposed: broadcast::Receiver<SocketAddr>,
+        former_masters: broadcast::Receiver<SocketAddr>,
     ) -> Result<(), TrafficError> {
         let op = Op::Relay { address: self.seen(endpoint), limits: Limits::THROUGH_SERVICE };
         let mut records = self.link.ask(format!("relaying to {endpoint}"), op).await?;
-        let passed = self.pass_on(&mut socket, &mut records, deposed).await;
+
+        let relayed = self.forward_both_ways(&mut socket, &mut records, former_masters).await;
+
         drop(socket);
-        passed.and(self.stop(records.id).await)
+        let stopped = self.stop(records.id).await;
+        relayed.and(stopped)
     }
 
-    async fn pass_on(
+    async fn forward_both_ways(
         &self,
         socket: &mut TcpStream,
         records: &mut Records,
-        mut deposed: broadcast::Receiver<SocketAddr>,
+        former_masters: broadcast::Receiver<SocketAddr>,
     ) -> Result<(), TrafficError> {
-        let peer = match records.next().await? {
+        let server = match records.next().await? {
             What::Relaying { peer } => peer,
             other => return Err(records.unexpected(&other)),
         };
-        let (relay, (mut reader, mut writer)) = (records.id, socket.split());
-        let up = async {
-            let mut buffer = vec![0; 32 * 1024];
-            while let Ok(length) = reader.read(&mut buffer).await {
-                // The server may have closed after its last reply, which must still arrive.
-                if let Err(error) = self.send(relay, buffer[..length].to_vec()).await {
-                    tracing::debug!(%error, "the server takes no more");
-                } else if length > 0 {
-                    continue;
-                }
-                std::future::pending::<()>().await;
-            }
-        };
-        let down = async {
-            loop {
-                match records.next().await? {
-                    What::Received { bytes } => {
-                        if writer.write_all(&bytes.0).await.is_err() {
-                            return Ok(());
-                        }
-                    }
-                    What::Done => return Ok(()),
-                    other => return Err(records.unexpected(&other)),
-                }
-            }
-        };
-        let is_deposed = async { while deposed.recv().await.is_ok_and(|former| former != peer) {} };
+
+        let relay_id = records.id;
+        let (mut reader, mut writer) = socket.split();
         tokio::select! {
-            () = up => Ok(()),
-            passed = down => passed,
-            () = is_deposed => Ok(()),
+            () = self.forward_to_server(&mut reader, relay_id) => Ok(()),
+            result = forward_from_server(records, &mut writer) => result,
+            () = wait_until_demoted(server, former_masters) => Ok(()),
         }
     }
 
-    /// In a task of its own: a request that is dropped half written would spoil the next one.
-    async fn send(&self, relay: u64, bytes: Vec<u8>) -> anyhow::Result<()> {
+    /// Sends the socket's bytes to the server. Returns only if reading from the socket fails.
+    async fn forward_to_server(&self, reader: &mut ReadHalf<'_>, relay_id: u64) {
+        let mut buffer = vec![0; BUFFER_BYTES];
+        loop {
+            let Ok(length) = reader.read(&mut buffer).await else { return };
+
+            // At the end of the input, the empty chunk closes this direction at the server too.
+            if let Err(error) = self.send_chunk(relay_id, buffer[..length].to_vec()).await {
+                tracing::debug!(%error, "the server takes no more");
+                break;
+            }
+            if length == 0 {
+                break;
+            }
+        }
+
+        // The server may have closed after its last reply. That reply must still arrive, so leave
+        // it to the other direction to end the relay.
+        std::future::pending::<()>().await;
+    }
+
+    /// Sends bytes on the relay's connection. This runs in its own task so that it cannot be
+    /// cancelled: a half-written request to the agent would corrupt the next one.
+    async fn send_chunk(&self, relay_id: u64, bytes: Vec<u8>) -> anyhow::Result<()> {
         let client = self.clone();
-        let sent = async move {
-            client.link.ask("sending", Op::Send { relay, bytes: Bytes(bytes) }).await?.next().await
+        let sending = async move {
+            let op = Op::Send { relay: relay_id, bytes: Bytes(bytes) };
+            let mut records = client.link.ask("sending", op).await?;
+            records.next().await
         };
-        tokio::spawn(sent).await??;
+        tokio::spawn(sending).await??;
         Ok(())
+    }
+}
+
+/// Writes the server's bytes to the socket until one of the two is closed.
+async fn forward_from_server(
+    records: &mut Records,
+    writer: &mut WriteHalf<'_>,
+) -> Result<(), TrafficError> {
+    loop {
+        match records.next().await? {
+            What::Received { bytes } => {
+                if writer.write_all(&bytes.0).await.is_err() {
+                    return Ok(());
+                }
+            }
+            What::Done => return Ok(()),
+            other => return Err(records.unexpected(&other)),
+        }
+    }
+}
+
+/// Returns when `server` is reported as a former master, or when the channel closes or lags.
+async fn wait_until_demoted(
+    server: SocketAddr,
+    mut former_masters: broadcast::Receiver<SocketAddr>,
+) {
+    while let Ok(former_master) = former_masters.recv().await {
+        if former_master == server {
+            return;
+        }
     }
 }

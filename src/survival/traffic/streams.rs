@@ -1,5 +1,7 @@
-//! Judges the writes to one stream: entries with ids and order, groups with what they delivered,
-//! and what is pending.
+//! Checks the writes to one stream against the stream that Redis holds.
+//!
+//! It checks the entries with their ids and order, the consumer groups, their deliveries and their
+//! pending entries. Data that Redis holds although no client wrote it is called a phantom.
 
 use super::{
     Write,
@@ -8,37 +10,39 @@ use super::{
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-/// `writes` are all writes to the key in the order in which they were sent.
-pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], there: &There) {
-    match there {
+/// Counts each write as kept, lost or changed. `writes` are all writes to the key, in the order in
+/// which they were sent.
+pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], stored: &There) {
+    match stored {
         There::Stream { entries, groups } => {
-            let stream = Stream {
+            let stream = StoredStream {
                 db,
                 key,
                 writes,
-                contents: entries.iter().map(|(id, content)| (*id, content)).collect(),
+                entries: entries.iter().map(|(id, content)| (*id, content)).collect(),
                 groups: groups.iter().map(|group| (group.name.as_str(), group)).collect(),
             };
-            stream.entries(judge);
-            stream.groups(judge);
+            let acknowledged_ids = stream.check_acknowledged_entries(judge);
+            stream.check_other_entries(judge, &acknowledged_ids);
+            stream.check_groups(judge);
         }
-        There::Nothing => gone(judge, writes, "the stream is gone"),
+        There::Nothing => count_all_as_lost(judge, writes, "the stream is gone"),
         There::String { .. } => {
             judge.phantom(db, key, "a string is there, where a stream was written".into());
-            gone(judge, writes, "a string is there");
+            count_all_as_lost(judge, writes, "a string is there");
         }
         There::Other { of_type } => {
             judge.phantom(db, key, format!("a {of_type} is there, where a stream was written"));
-            gone(judge, writes, "something else is there");
+            count_all_as_lost(judge, writes, "something else is there");
         }
     }
 }
 
-fn gone(judge: &mut Judge, writes: &[&Write], how: &str) {
+fn count_all_as_lost(judge: &mut Judge, writes: &[&Write], reason: &str) {
     for write in writes {
         match &write.fate {
             Fate::Acknowledged => {
-                judge.lost(write, format!("{} was acknowledged, {how}", describe(&write.kind)));
+                judge.lost(write, format!("{} was acknowledged, {reason}", describe(&write.kind)));
             }
             Fate::Unknown { .. } => judge.unknown(false),
             Fate::Refused { .. } => {}
@@ -46,229 +50,281 @@ fn gone(judge: &mut Judge, writes: &[&Write], how: &str) {
     }
 }
 
-struct Stream<'a> {
+/// A stream as Redis holds it, and the writes that clients sent to it.
+struct StoredStream<'a> {
     db: u32,
     key: &'a str,
     writes: &'a [&'a Write],
-    contents: BTreeMap<EntryId, &'a Content>,
+    entries: BTreeMap<EntryId, &'a Content>,
     groups: BTreeMap<&'a str, &'a Group>,
 }
 
-impl Stream<'_> {
-    fn entries(&self, judge: &mut Judge) {
-        let mut accounted: BTreeSet<EntryId> = BTreeSet::new();
-        let mut last = EntryId::default();
+impl StoredStream<'_> {
+    /// Checks that each acknowledged `XADD` is stored with its value and in order. Returns the ids
+    /// that were acknowledged.
+    fn check_acknowledged_entries(&self, judge: &mut Judge) -> BTreeSet<EntryId> {
+        let mut acknowledged_ids = BTreeSet::new();
+        let mut highest_id = EntryId::default();
         for write in self.writes {
             let WriteKind::Add { content, entry: Some(id) } = &write.kind else { continue };
-            accounted.insert(*id);
-            match self.contents.get(id) {
+            acknowledged_ids.insert(*id);
+
+            match self.entries.get(id) {
                 None => judge.lost(write, format!("entry {id} was acknowledged and is not there")),
-                Some(there) if *there != content => {
-                    judge.changed(write, format!("entry {id} was {content}, {there} is there"));
+                Some(stored) if *stored != content => {
+                    judge.changed(write, format!("entry {id} was {content}, {stored} is there"));
                 }
-                Some(_) if *id <= last => judge.changed(
-                    write,
-                    format!("entry {id} was acknowledged after {last} and stands before it"),
-                ),
+                Some(_) if *id <= highest_id => {
+                    let detail = format!(
+                        "entry {id} was acknowledged after {highest_id} and stands before it"
+                    );
+                    judge.changed(write, detail);
+                }
                 Some(_) => judge.kept(),
             }
-            last = last.max(*id);
+            highest_id = highest_id.max(*id);
         }
-        // Entries without an acknowledged id belong to writes of unknown fate, once each, or to
-        // nobody.
-        let mut unknown: HashMap<&Content, bool> = HashMap::new();
+        acknowledged_ids
+    }
+
+    /// Checks the stored entries that were never acknowledged. A write with an unknown result can
+    /// explain one such entry. The rest are phantoms.
+    fn check_other_entries(&self, judge: &mut Judge, acknowledged_ids: &BTreeSet<EntryId>) {
+        // Maps the value of each unknown write to whether it was found in the stream.
+        let mut unknown_writes: HashMap<&Content, bool> = HashMap::new();
         for write in self.writes.iter().filter(|write| write.is_unknown()) {
             if let WriteKind::Add { content, .. } = &write.kind {
-                unknown.insert(content, false);
+                unknown_writes.insert(content, false);
             }
         }
-        for (id, content) in self.contents.iter().filter(|(id, _)| !accounted.contains(id)) {
-            match unknown.get_mut(content) {
-                Some(seen) if !*seen => *seen = true,
+
+        for (id, content) in &self.entries {
+            if acknowledged_ids.contains(id) {
+                continue;
+            }
+            match unknown_writes.get_mut(content) {
+                Some(is_stored) if !*is_stored => *is_stored = true,
                 Some(_) => {
                     judge.phantom(self.db, self.key, format!("entry {id} is there a second time"));
                 }
                 None if judge.unrecorded(content) => judge.unknown(true),
-                None => judge.phantom(
-                    self.db,
-                    self.key,
-                    format!("entry {id} with {content} is there, and no client added it"),
-                ),
-            }
-        }
-        for seen in unknown.into_values() {
-            judge.unknown(seen);
-        }
-    }
-
-    fn groups(&self, judge: &mut Judge) {
-        let mut names: BTreeSet<&str> = BTreeSet::new();
-        let mut lists: BTreeMap<&str, Lists> = BTreeMap::new();
-        for write in self.writes {
-            let (WriteKind::Group { group }
-            | WriteKind::Deliver { group, .. }
-            | WriteKind::Acknowledge { group, .. }) = &write.kind
-            else {
-                continue;
-            };
-            lists.entry(group).or_default().learn(write);
-            if !matches!(write.fate, Fate::Refused { .. })
-                && matches!(write.kind, WriteKind::Group { .. })
-            {
-                names.insert(group);
-            }
-        }
-        for (name, lists) in &lists {
-            let group = self.groups.get(name).copied();
-            for write in &lists.writes {
-                self.group_write(judge, write, group, lists);
-            }
-            for id in group.into_iter().flat_map(|group| &group.pending) {
-                if !lists.delivered.contains(id)
-                    && !lists.has_unknown_delivery
-                    && !judge.is_incomplete(self.writes)
-                {
-                    judge.phantom(
-                        self.db,
-                        self.key,
-                        format!(
-                            "entry {id} is pending in group {name}, and was delivered to no client"
-                        ),
-                    );
+                None => {
+                    let detail =
+                        format!("entry {id} with {content} is there, and no client added it");
+                    judge.phantom(self.db, self.key, detail);
                 }
             }
         }
-        for name in self.groups.keys().filter(|name| !names.contains(*name)) {
-            if !judge.is_incomplete(self.writes) {
-                judge.phantom(
-                    self.db,
-                    self.key,
-                    format!("group {name} is there, and no client made it"),
-                );
+
+        for is_stored in unknown_writes.into_values() {
+            judge.unknown(is_stored);
+        }
+    }
+
+    fn check_groups(&self, judge: &mut Judge) {
+        let mut histories: BTreeMap<&str, GroupHistory<'_>> = BTreeMap::new();
+        for write in self.writes {
+            if let Some(name) = group_name(&write.kind) {
+                histories.entry(name).or_default().record(write);
+            }
+        }
+
+        for (name, history) in &histories {
+            let group = self.groups.get(name).copied();
+            for write in &history.writes {
+                self.check_group_write(judge, write, group, history);
+            }
+            if let Some(group) = group {
+                self.check_pending_entries(judge, group, history);
+            }
+        }
+
+        for name in self.groups.keys() {
+            let may_be_ours = histories.get(name).is_some_and(|history| history.may_be_created);
+            if !may_be_ours && !judge.is_incomplete(self.writes) {
+                let detail = format!("group {name} is there, and no client made it");
+                judge.phantom(self.db, self.key, detail);
             }
         }
     }
 
-    fn group_write(&self, judge: &mut Judge, write: &Write, group: Option<&Group>, lists: &Lists) {
-        let fault = match (&write.kind, group) {
-            (_, None) => Some("the group is gone".to_owned()),
-            (WriteKind::Deliver { entries, .. }, Some(group)) => {
-                // A writer acknowledges a delivery before it asks for the next: only the last may
-                // have been, by an agent that then died.
-                let may_be_settled = judge.is_incomplete(&[write])
-                    && lists.last_delivery == Some((write.seed, write.number));
-                self.not_delivered(entries, group, lists, may_be_settled)
+    /// Reports each pending entry that cannot have been delivered to a client.
+    fn check_pending_entries(&self, judge: &mut Judge, group: &Group, history: &GroupHistory<'_>) {
+        if history.has_unknown_delivery {
+            return;
+        }
+
+        let name = &group.name;
+        for id in &group.pending {
+            if !history.delivered.contains(id) && !judge.is_incomplete(self.writes) {
+                let detail = format!(
+                    "entry {id} is pending in group {name}, and was delivered to no client"
+                );
+                judge.phantom(self.db, self.key, detail);
             }
-            (WriteKind::Acknowledge { entries, .. }, Some(group)) => {
-                let undone = entries
-                    .iter()
-                    .find(|id| group.pending.contains(id))
-                    .map(|id| format!("entry {id} is pending again"));
-                undone.or_else(|| self.missing(entries))
-            }
-            (WriteKind::Group { .. }, Some(_)) if self.was_created_again(write) => {
-                Some("a client had to create it again".to_owned())
-            }
-            (WriteKind::Group { .. } | WriteKind::Set { .. } | WriteKind::Add { .. }, Some(_)) => {
-                None
-            }
+        }
+    }
+
+    /// Counts one `XGROUP CREATE`, `XREADGROUP` or `XACK`. `group` is `None` if Redis no longer has
+    /// the group.
+    fn check_group_write(
+        &self,
+        judge: &mut Judge,
+        write: &Write,
+        group: Option<&Group>,
+        history: &GroupHistory<'_>,
+    ) {
+        let loss = match group {
+            Some(group) => self.explain_loss(judge, write, group, history),
+            None => Some("the group is gone".to_owned()),
         };
-        match (&write.fate, fault) {
+
+        match (&write.fate, loss) {
             (Fate::Refused { .. }, _) => {}
-            // Nothing distinguishes a delivery that never was from one whose answer was lost: count
-            // it by the group alone.
-            (Fate::Unknown { .. }, fault) => {
-                judge.unknown(fault.is_none() && !matches!(write.kind, WriteKind::Deliver { .. }));
+            (Fate::Unknown { .. }, loss) => {
+                // A delivery that never happened looks like one whose reply was lost, so an unknown
+                // delivery never counts as stored.
+                let is_delivery = matches!(write.kind, WriteKind::Deliver { .. });
+                judge.unknown(loss.is_none() && !is_delivery);
             }
             (Fate::Acknowledged, None) => judge.kept(),
-            (Fate::Acknowledged, Some(fault)) => {
-                judge.lost(write, format!("{} was acknowledged, {fault}", describe(&write.kind)));
+            (Fate::Acknowledged, Some(loss)) => {
+                judge.lost(write, format!("{} was acknowledged, {loss}", describe(&write.kind)));
             }
         }
     }
 
-    /// Whether the group that is there comes from a later write than this one, whose stream was
-    /// lost.
+    /// Describes how the effect of a write is missing from the group. Returns `None` if the effect
+    /// is intact.
+    fn explain_loss(
+        &self,
+        judge: &Judge,
+        write: &Write,
+        group: &Group,
+        history: &GroupHistory<'_>,
+    ) -> Option<String> {
+        match &write.kind {
+            WriteKind::Deliver { entries, .. } => {
+                // A writer sends `XACK` for a delivery before it asks for the next one. So if its
+                // agent died, only the last delivery can have an `XACK` that was never reported.
+                let is_last = history.last_delivery == Some((write.seed, write.number));
+                let may_be_acked = judge.is_incomplete(&[write]) && is_last;
+                self.explain_lost_delivery(entries, group, history, may_be_acked)
+            }
+            WriteKind::Acknowledge { entries, .. } => {
+                match entries.iter().find(|id| group.pending.contains(id)) {
+                    Some(id) => Some(format!("entry {id} is pending again")),
+                    None => self.explain_missing_entry(entries),
+                }
+            }
+            WriteKind::Group { .. } if self.was_created_again(write) => {
+                Some("a client had to create it again".to_owned())
+            }
+            WriteKind::Group { .. } | WriteKind::Set { .. } | WriteKind::Add { .. } => None,
+        }
+    }
+
+    /// Whether the stored group comes from a later `XGROUP CREATE`, because the stream of
+    /// `creation` was lost.
     fn was_created_again(&self, creation: &Write) -> bool {
-        let is_of_same_redis =
-            |write: &Write| write.run_id.is_some() && write.run_id == creation.run_id;
-        for write in self.writes.iter().filter(|write| write.sent_unix_ns > creation.sent_unix_ns) {
-            match (&write.kind, &write.fate) {
-                (WriteKind::Add { entry: Some(id), .. }, _)
-                    if is_of_same_redis(write) && self.contents.contains_key(id) =>
-                {
-                    return false;
-                }
-                (kind, Fate::Acknowledged | Fate::Unknown { .. }) if *kind == creation.kind => {
-                    return true;
-                }
-                _ => {}
+        let later_writes =
+            self.writes.iter().filter(|write| write.sent_unix_ns > creation.sent_unix_ns);
+        for write in later_writes {
+            // If an entry that the same Redis process added later survived, the group did too.
+            let is_same_process = write.run_id.is_some() && write.run_id == creation.run_id;
+            if is_same_process
+                && let WriteKind::Add { entry: Some(id), .. } = &write.kind
+                && self.entries.contains_key(id)
+            {
+                return false;
+            }
+
+            let may_be_applied = write.is_acknowledged() || write.is_unknown();
+            if may_be_applied && write.kind == creation.kind {
+                return true;
             }
         }
         false
     }
 
-    fn not_delivered(
+    /// Describes how the group differs from one that has delivered `entries`, if it does. With
+    /// `may_be_acked`, the entries need not be pending any more.
+    fn explain_lost_delivery(
         &self,
         entries: &[EntryId],
         group: &Group,
-        lists: &Lists,
-        may_be_settled: bool,
+        history: &GroupHistory<'_>,
+        may_be_acked: bool,
     ) -> Option<String> {
-        let last = entries.iter().max()?;
-        if group.last_delivered < *last {
+        let highest_id = entries.iter().max()?;
+        if group.last_delivered < *highest_id {
             return Some(format!("the group's last delivered entry is {}", group.last_delivered));
         }
-        let not_pending = |id: &&EntryId| {
-            !may_be_settled && !lists.settled.contains(id) && !group.pending.contains(id)
-        };
-        self.missing(entries).or_else(|| {
-            entries.iter().find(not_pending).map(|id| format!("entry {id} is not pending"))
-        })
+        if let Some(explanation) = self.explain_missing_entry(entries) {
+            return Some(explanation);
+        }
+        if may_be_acked {
+            return None;
+        }
+
+        let id =
+            entries.iter().find(|id| !history.acked.contains(id) && !group.pending.contains(id))?;
+        Some(format!("entry {id} is not pending"))
     }
 
-    /// Nothing is ever deleted from a stream, so what was delivered must be there.
-    fn missing(&self, entries: &[EntryId]) -> Option<String> {
-        entries
-            .iter()
-            .find(|id| !self.contents.contains_key(id))
-            .map(|id| format!("entry {id} is gone"))
+    /// Names the first of `entries` that the stream lacks. Writers never delete entries, so every
+    /// delivered entry must still exist.
+    fn explain_missing_entry(&self, entries: &[EntryId]) -> Option<String> {
+        let id = entries.iter().find(|id| !self.entries.contains_key(id))?;
+        Some(format!("entry {id} is gone"))
     }
 }
 
-/// What the ledger knows of one group.
+/// A summary of the ledger's writes to one consumer group.
 #[derive(Default)]
-struct Lists<'a> {
+struct GroupHistory<'a> {
     writes: Vec<&'a Write>,
+    /// Whether a client sent an `XGROUP CREATE` that was not refused.
+    may_be_created: bool,
     delivered: BTreeSet<EntryId>,
-    /// Acknowledged by the consumer, surely or perhaps.
-    settled: BTreeSet<EntryId>,
+    /// The entries of each `XACK` that succeeded or may have succeeded.
+    acked: BTreeSet<EntryId>,
     has_unknown_delivery: bool,
-    /// Seed and number of the last acknowledged delivery.
+    /// The seed and number of the last acknowledged delivery.
     last_delivery: Option<(u64, u64)>,
 }
 
-impl<'a> Lists<'a> {
-    fn learn(&mut self, write: &'a Write) {
+impl<'a> GroupHistory<'a> {
+    fn record(&mut self, write: &'a Write) {
         self.writes.push(write);
         match (&write.kind, &write.fate) {
+            (WriteKind::Group { .. }, Fate::Acknowledged | Fate::Unknown { .. }) => {
+                self.may_be_created = true;
+            }
             (WriteKind::Deliver { entries, .. }, Fate::Acknowledged) => {
                 self.delivered.extend(entries);
                 self.last_delivery = Some((write.seed, write.number));
             }
             (WriteKind::Deliver { .. }, Fate::Unknown { .. }) => self.has_unknown_delivery = true,
             (WriteKind::Acknowledge { entries, .. }, Fate::Acknowledged | Fate::Unknown { .. }) => {
-                self.settled.extend(entries);
+                self.acked.extend(entries);
             }
             _ => {}
         }
     }
 }
 
+/// Returns the consumer group that a write addresses, or `None` for `SET` and `XADD`.
+fn group_name(kind: &WriteKind) -> Option<&str> {
+    match kind {
+        WriteKind::Group { group }
+        | WriteKind::Deliver { group, .. }
+        | WriteKind::Acknowledge { group, .. } => Some(group.as_str()),
+        WriteKind::Set { .. } | WriteKind::Add { .. } => None,
+    }
+}
+
 fn describe(kind: &WriteKind) -> String {
-    let listed = |entries: &[EntryId]| {
-        entries.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
-    };
     match kind {
         WriteKind::Set { content } => content.to_string(),
         WriteKind::Add { content, entry } => {
@@ -276,10 +332,14 @@ fn describe(kind: &WriteKind) -> String {
         }
         WriteKind::Group { group } => format!("group {group}"),
         WriteKind::Deliver { group, entries } => {
-            format!("the delivery of {} to group {group}", listed(entries))
+            format!("the delivery of {} to group {group}", join_ids(entries))
         }
         WriteKind::Acknowledge { group, entries } => {
-            format!("group {group}'s acknowledgement of {}", listed(entries))
+            format!("group {group}'s acknowledgement of {}", join_ids(entries))
         }
     }
+}
+
+fn join_ids(ids: &[EntryId]) -> String {
+    ids.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }

@@ -1,5 +1,7 @@
-//! Judges the writes to one string: the last acknowledged one must be there, or a later one of
-//! unknown fate.
+//! Checks the writes to one string key against the value that Redis holds.
+//!
+//! The key must hold the value of the last acknowledged write, or that of a later write whose
+//! result is unknown.
 
 use super::{
     Write,
@@ -7,87 +9,100 @@ use super::{
     judge::Judge,
 };
 
-/// `writes` are all writes to the key in the order in which they were sent.
-pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], there: &There) {
-    let acknowledged: Vec<&Write> =
-        writes.iter().copied().filter(|write| write.is_acknowledged()).collect();
-    let content = match there {
+/// Counts each write as kept, lost or changed. `writes` are all writes to the key, in the order in
+/// which they were sent.
+pub(super) fn judge(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], stored: &There) {
+    let stored_content = match stored {
         There::Nothing => None,
         There::String { content } => Some(content),
-        There::Stream { .. } => return other_type(judge, db, key, writes, "stream"),
-        There::Other { of_type } => return other_type(judge, db, key, writes, of_type),
+        There::Stream { .. } => return check_wrong_type(judge, db, key, writes, "stream"),
+        There::Other { of_type } => return check_wrong_type(judge, db, key, writes, of_type),
     };
-    // Values are unique, so that a value names its write.
-    let there = content
-        .and_then(|content| writes.iter().copied().find(|write| value(write) == Some(content)));
-    for unknown in writes.iter().filter(|write| write.is_unknown()) {
-        judge.unknown(there == Some(*unknown));
+
+    let stored_write = stored_content.and_then(|content| find_write(writes, content));
+    for write in writes.iter().filter(|write| write.is_unknown()) {
+        judge.unknown(stored_write == Some(*write));
     }
-    match (content, there) {
-        (None, _) => {
-            for write in acknowledged {
-                judge.lost(write, format!("{} was acknowledged, the key is gone", describe(write)));
+
+    let acknowledged: Vec<&Write> =
+        writes.iter().copied().filter(|write| write.is_acknowledged()).collect();
+    let Some(content) = stored_content else {
+        for write in acknowledged {
+            judge.lost(write, format!("{} was acknowledged, the key is gone", describe(write)));
+        }
+        return;
+    };
+
+    match stored_write {
+        Some(write) if write.is_acknowledged() || write.is_unknown() => {
+            check_rollback(judge, &acknowledged, write);
+        }
+        // An agent wrote the value and died before it could report the write.
+        None if judge.unrecorded(content) => {
+            judge.unknown(true);
+            for _ in &acknowledged {
+                judge.kept();
             }
         }
-        (Some(_), Some(there)) if there.is_acknowledged() || there.is_unknown() => {
-            // What was sent before it has been overwritten; what was acknowledged after it has been
-            // rolled back.
-            for write in acknowledged {
-                if write.sent_unix_ns <= there.sent_unix_ns {
-                    judge.kept();
-                } else {
-                    judge.lost(
-                        write,
-                        format!(
-                            "{} was acknowledged, the earlier {} is there",
-                            describe(write),
-                            describe(there)
-                        ),
-                    );
-                }
-            }
-        }
-        (Some(content), there) => {
-            let is_unrecorded = there.is_none() && judge.unrecorded(content);
-            if is_unrecorded {
-                judge.unknown(true);
-            } else {
-                let why = if there.is_some() { "was refused" } else { "was sent by no client" };
-                judge.phantom(db, key, format!("{content} is there, and {why}"));
-            }
-            if let Some((last, earlier)) = acknowledged.split_last() {
-                earlier.iter().for_each(|_| judge.kept());
-                if is_unrecorded {
-                    judge.kept();
-                } else {
-                    judge.changed(
-                        last,
-                        format!("{} was acknowledged, {content} is there", describe(last)),
-                    );
-                }
-            }
+        _ => {
+            let why = if stored_write.is_some() { "was refused" } else { "was sent by no client" };
+            judge.phantom(db, key, format!("{content} is there, and {why}"));
+            count_last_as_changed(judge, &acknowledged, content);
         }
     }
 }
 
-fn other_type(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], of_type: &str) {
-    judge.phantom(db, key, format!("a {of_type} is there, where only strings were written"));
+/// Returns the write that set this value. Values are unique, so there is at most one.
+fn find_write<'a>(writes: &[&'a Write], content: &Content) -> Option<&'a Write> {
+    writes.iter().copied().find(|write| written_value(write) == Some(content))
+}
+
+/// Counts the writes up to `stored_write` as kept, because they were only overwritten. Later ones
+/// were rolled back, and count as lost.
+fn check_rollback(judge: &mut Judge, acknowledged: &[&Write], stored_write: &Write) {
+    for write in acknowledged {
+        if write.sent_unix_ns <= stored_write.sent_unix_ns {
+            judge.kept();
+        } else {
+            let detail = format!(
+                "{} was acknowledged, the earlier {} is there",
+                describe(write),
+                describe(stored_write)
+            );
+            judge.lost(write, detail);
+        }
+    }
+}
+
+/// Counts the last acknowledged write as changed to `content`, and the ones before it as kept.
+fn count_last_as_changed(judge: &mut Judge, acknowledged: &[&Write], content: &Content) {
+    let Some((last, overwritten)) = acknowledged.split_last() else { return };
+
+    for _ in overwritten {
+        judge.kept();
+    }
+    judge.changed(last, format!("{} was acknowledged, {content} is there", describe(last)));
+}
+
+/// Counts the writes to a key that now holds something other than a string.
+fn check_wrong_type(judge: &mut Judge, db: u32, key: &str, writes: &[&Write], type_name: &str) {
+    judge.phantom(db, key, format!("a {type_name} is there, where only strings were written"));
+
     for write in writes {
         if write.is_acknowledged() {
-            judge.changed(
-                write,
-                format!("{} was acknowledged, a {of_type} is there", describe(write)),
-            );
+            let detail = format!("{} was acknowledged, a {type_name} is there", describe(write));
+            judge.changed(write, detail);
         } else if write.is_unknown() {
             judge.unknown(false);
         }
     }
 }
 
-fn value(write: &Write) -> Option<&Content> {
+/// Returns the value of a `SET`, or `None` for any other write.
+fn written_value(write: &Write) -> Option<&Content> {
     if let WriteKind::Set { content } = &write.kind { Some(content) } else { None }
 }
 
 fn describe(write: &Write) -> String {
-    value(write).map_or_else(String::new, ToString::to_string)
+    written_value(write).map_or_else(String::new, ToString::to_string)
 }

@@ -1,10 +1,13 @@
-//! What clients are asked to write: a workload that goes on, or a load that fills.
+//! Describes the data that clients write.
+//!
+//! A [`Workload`] keeps writing in the background and records each write. A [`Load`] sends one
+//! command for each number in a range, for example to fill Redis.
 
 use super::agent::wire::{Address, Limits, Load, Place, WritePlan};
 use serde::Serialize;
 use std::ops::Range;
 
-/// What a workload writes.
+/// The data types that a workload writes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
@@ -13,7 +16,7 @@ pub enum Kind {
     Strings,
     /// `XADD`, with a consumer group, deliveries and some acknowledgements.
     Streams,
-    /// Both, in turns; a stream's key ends in `:stream`.
+    /// Strings and streams, alternating. The key of a stream ends in `:stream`.
     Mixed,
 }
 
@@ -28,65 +31,67 @@ impl Kind {
 }
 
 impl Place {
-    /// Keys of this pattern in this database.
+    /// Creates a key pattern for a database. `{}` in `key` stands for a number.
     #[must_use]
     pub fn new(db: u32, key: impl Into<String>) -> Self {
         Self { db, key: key.into() }
     }
 
-    /// Whether the key could be one of this place: its pattern with a number in it, of a stream or
-    /// not.
+    /// Whether `key` is this pattern with a number in place of `{}`. A `:stream` suffix is ignored.
     pub(in crate::survival) fn makes(&self, key: &str) -> bool {
         let key = key.strip_suffix(":stream").unwrap_or(key);
-        match self.key.split_once("{}") {
-            Some((before, after)) => {
-                key.strip_prefix(before).and_then(|rest| rest.strip_suffix(after)).is_some_and(
-                    |number| !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()),
-                )
-            }
-            None => key == self.key,
-        }
+        let Some((prefix, suffix)) = self.key.split_once("{}") else {
+            return key == self.key;
+        };
+
+        let Some(number) = key.strip_prefix(prefix).and_then(|rest| rest.strip_suffix(suffix))
+        else {
+            return false;
+        };
+        !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit())
     }
 
-    /// A glob that fits all keys of this place, and perhaps more.
+    /// Returns a Redis glob that matches every key of this pattern. It may match other keys too.
     pub(super) fn glob(&self) -> String {
-        let escaped = self.key.chars().fold(String::new(), |mut glob, letter| {
-            if "*?[]\\^".contains(letter) {
-                glob.push('\\');
+        let mut escaped = String::new();
+        for character in self.key.chars() {
+            if "*?[]\\^".contains(character) {
+                escaped.push('\\');
             }
-            glob.push(letter);
-            glob
-        });
-        escaped.replace("{}", "*") + if escaped.contains("{}") { "" } else { "*" }
+            escaped.push(character);
+        }
+
+        if escaped.contains("{}") { escaped.replace("{}", "*") } else { escaped + "*" }
     }
 }
 
-/// Writes that go on until stopped, or until so many were sent.
+/// Writes that continue until they are stopped or reach a count.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Workload {
-    /// Taken in turns by each writer; at least one.
+    /// The key patterns, which each writer uses in turn. There must be at least one.
     pub places: Vec<Place>,
-    /// What is written.
+    /// The data types to write.
     pub kind: Kind,
-    /// The value, `{}` being a token that is unique to the write.
+    /// The template for values. `{}` is replaced by a token that is unique to the write.
     pub template: String,
-    /// Values are filled up to this many bytes.
+    /// Values are padded to this many bytes.
     pub value_bytes: usize,
-    /// How many write side by side, each on its own connections; a key belongs to one of them.
+    /// The number of concurrent writers. Each has its own connections and its own keys.
     pub writers: u32,
-    /// How many keys a place has, which are then written repeatedly; none is a new key for each
-    /// write (and one stream a writer).
+    /// The number of keys per pattern, which are then overwritten repeatedly. `None` means a new
+    /// key for each write, and one stream per writer.
     pub keys: Option<u64>,
-    /// So many writes in all; none is until stopped.
+    /// The total number of writes. `None` means until the workload is stopped.
     pub count: Option<u64>,
-    /// At most so many writes a second in all; none is as fast as answers come.
+    /// The maximum number of writes per second, over all writers. `None` means as fast as replies
+    /// arrive.
     pub per_second: Option<f64>,
-    /// Time limits of each connection and answer.
+    /// The timeouts for each connection and each reply.
     pub limits: Limits,
 }
 
 impl Default for Workload {
-    /// Four writers of new strings, as fast as answers come, to no place yet.
+    /// Four writers that set new strings as fast as replies arrive. The caller must add `places`.
     fn default() -> Self {
         Self {
             places: Vec::new(),
@@ -103,21 +108,21 @@ impl Default for Workload {
 }
 
 impl Workload {
-    /// Ends by itself after so many writes.
+    /// Makes the workload end by itself after `count` writes.
     #[must_use]
     pub fn count(mut self, count: u64) -> Self {
         self.count = Some(count);
         self
     }
 
-    /// At most so many writes a second in all.
+    /// Limits the writes per second, over all writers.
     #[must_use]
     pub fn per_second(mut self, rate: f64) -> Self {
         self.per_second = Some(rate);
         self
     }
 
-    /// Writes so many keys a place repeatedly.
+    /// Makes the workload overwrite this many keys per pattern, instead of creating new ones.
     #[must_use]
     pub fn keys(mut self, keys: u64) -> Self {
         self.keys = Some(keys);
@@ -143,27 +148,27 @@ impl Workload {
 }
 
 impl Load {
-    /// A command for each number; arguments may have `{}` and `{value}`.
+    /// Creates a load that sends a command for each number. Arguments may use `{}` and `{value}`.
     #[must_use]
     pub fn command(args: &[&str], numbers: Range<u64>) -> Self {
         let args = args.iter().map(|&arg| arg.to_owned()).collect();
         Self { args, from: numbers.start, to: numbers.end, value_bytes: 0, value_spread: 0 }
     }
 
-    /// `SET` of values so long to keys of this pattern.
+    /// Creates a load that sets the keys of a pattern to values of `value_bytes` bytes.
     #[must_use]
     pub fn set(key: &str, numbers: Range<u64>, value_bytes: usize) -> Self {
         Self::command(&["SET", key, "{value}"], numbers).value(value_bytes)
     }
 
-    /// The length of `{value}`.
+    /// Sets the length of `{value}` in bytes.
     #[must_use]
     pub fn value(mut self, bytes: usize) -> Self {
         self.value_bytes = bytes;
         self
     }
 
-    /// Values of many lengths, from that of [`Self::value`] to so many bytes more.
+    /// Varies the length of values: each is up to `bytes` longer than [`Self::value`].
     #[must_use]
     pub fn spread(mut self, bytes: usize) -> Self {
         self.value_spread = bytes;

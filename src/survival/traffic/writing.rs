@@ -1,4 +1,7 @@
-//! A workload that is going on: its progress while it runs, its ledger when it ends.
+//! Tracks a running workload: its progress while it runs, and its ledger when it ends.
+//!
+//! The agent in the client pod does the writing and reports each write. A background task collects
+//! these reports in the ledger.
 
 use super::{
     Client, Ledger, Planned, TrafficError, Workload, Write,
@@ -18,22 +21,32 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// What a busy machine may add when a writer ends.
-const GRACE: Duration = Duration::from_secs(15);
-/// A workload with a count may wait for a whole outage, but not for ever.
-const LONGEST: Duration = Duration::from_secs(600);
+/// The extra time that a busy machine may need to stop the writers.
+const STOP_GRACE: Duration = Duration::from_secs(15);
+/// The timeout for a workload with a count, which may have to wait through a whole outage.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// How many writes have which fate so far.
+/// The number of writes so far, by result.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// Acknowledged writes.
     pub acknowledged: u64,
-    /// Refused ones.
+    /// Refused writes.
     pub refused: u64,
-    /// Those of unknown fate.
+    /// Writes that may or may not have been applied.
     pub unknown: u64,
-    /// The workload has ended.
+    /// Whether the workload has ended.
     pub ended: bool,
+}
+
+impl Progress {
+    fn count(&mut self, fate: &Fate) {
+        match fate {
+            Fate::Acknowledged => self.acknowledged += 1,
+            Fate::Refused { .. } => self.refused += 1,
+            Fate::Unknown { .. } => self.unknown += 1,
+        }
+    }
 }
 
 impl fmt::Display for Progress {
@@ -47,12 +60,13 @@ impl fmt::Display for Progress {
     }
 }
 
-/// A workload in the background. Dropped, its writers end with the agent.
+/// A workload that runs in the background. If this is dropped, the writers go on until the agent
+/// exits.
 pub struct Writing {
     client: Client,
-    id: u64,
-    limit: Duration,
-    counted: bool,
+    request_id: u64,
+    stop_timeout: Duration,
+    has_count: bool,
     ledger: Arc<Mutex<Ledger>>,
     progress: watch::Receiver<Progress>,
     collector: JoinHandle<Result<(), TrafficError>>,
@@ -66,65 +80,66 @@ impl fmt::Debug for Writing {
 
 impl Writing {
     pub(super) fn start(client: Client, records: Records, workload: Workload, seed: u64) -> Self {
-        let (id, limit, counted) =
-            (records.id, workload.limits.exchange() * 2 + GRACE, workload.count.is_some());
-        let zero = client.link.zero_unix_ns;
-        let ledger = Ledger {
-            writes: Vec::new(),
-            workloads: vec![Planned { seed, workload, complete: false }],
-        };
-        let ledger = Arc::new(Mutex::new(ledger));
+        let request_id = records.id;
+        let stop_timeout = workload.limits.exchange() * 2 + STOP_GRACE;
+        let has_count = workload.count.is_some();
+        let zero_unix_ns = client.link.zero_unix_ns;
+
+        let planned = Planned { seed, workload, complete: false };
+        let ledger = Arc::new(Mutex::new(Ledger { writes: Vec::new(), workloads: vec![planned] }));
         let (sender, progress) = watch::channel(Progress::default());
-        let collector = tokio::spawn(collect(records, zero, seed, Arc::clone(&ledger), sender));
-        Self { client, id, limit, counted, ledger, progress, collector }
+        let collector =
+            tokio::spawn(collect_writes(records, zero_unix_ns, seed, Arc::clone(&ledger), sender));
+
+        Self { client, request_id, stop_timeout, has_count, ledger, progress, collector }
     }
 
-    /// Moves with every write.
+    /// Returns a receiver that is updated after every write.
     #[must_use]
     pub fn progress(&self) -> watch::Receiver<Progress> {
         self.progress.clone()
     }
 
-    /// Everything that has its fate so far.
+    /// Returns a ledger of the writes that have finished so far.
     #[must_use]
     pub fn so_far(&self) -> Ledger {
         lock(&self.ledger).clone()
     }
 
-    /// The latest write that has its fate.
+    /// Returns the write that finished last, or `None` if none has finished.
     #[must_use]
     pub fn last(&self) -> Option<Write> {
         lock(&self.ledger).writes.last().cloned()
     }
 
-    /// Waits until so many writes in all have been acknowledged.
+    /// Waits until a total of `wanted` writes have been acknowledged.
     ///
     /// # Errors
-    /// [`TrafficError::TooFew`] with what was seen last.
+    /// [`TrafficError::TooFew`] with the latest progress.
     pub async fn acknowledged(&self, wanted: u64, limit: Duration) -> Result<(), TrafficError> {
         let mut progress = self.progress.clone();
-        let enough =
+        let enough_or_ended =
             progress.wait_for(|progress| progress.acknowledged >= wanted || progress.ended);
-        let writes = format!("{wanted} acknowledged writes");
-        let reached = matches!(at_most(limit, &writes, enough).await, Some(Ok(progress)) if progress.acknowledged >= wanted);
-        if reached {
-            Ok(())
-        } else {
-            Err(TrafficError::TooFew {
-                wanted,
-                waited: limit,
-                seen: self.progress.borrow().to_string(),
-            })
+        let description = format!("{wanted} acknowledged writes");
+        let has_enough = match at_most(limit, &description, enough_or_ended).await {
+            Some(Ok(latest)) => latest.acknowledged >= wanted,
+            Some(Err(_)) | None => false,
+        };
+        if has_enough {
+            return Ok(());
         }
+
+        let seen = self.progress.borrow().to_string();
+        Err(TrafficError::TooFew { wanted, waited: limit, seen })
     }
 
-    /// Waits until every writer has come through since its last failure; `false` where that does
-    /// not happen in time.
+    /// Waits until every writer has had a write acknowledged since its last failure. Returns
+    /// `false` if that does not happen within `limit`.
     pub async fn settled(&self, limit: Duration) -> bool {
         let mut progress = self.progress.clone();
-        let known = lock(&self.ledger).writes.len();
+        let earlier_writes = lock(&self.ledger).writes.len();
         let settled = async {
-            while !lock(&self.ledger).is_settled_since(known) {
+            while !lock(&self.ledger).is_settled_since(earlier_writes) {
                 if progress.borrow_and_update().ended || progress.changed().await.is_err() {
                     return lock(&self.ledger).is_settled_since(0);
                 }
@@ -134,42 +149,46 @@ impl Writing {
         at_most(limit, "writes to come through again", settled).await.unwrap_or(false)
     }
 
-    /// Ends the writers and waits for the fate of their last writes. Where the agent died the
-    /// ledger has what came until then, and is not complete.
+    /// Stops the writers and waits for the results of their last writes. If the agent died, the
+    /// ledger has the writes reported until then and is marked incomplete.
     ///
     /// # Errors
     /// The agent does not answer.
     pub async fn stop(mut self) -> Result<Ledger, TrafficError> {
-        match self.client.stop(self.id).await {
-            // What it wrote before it died is still worth a comparison.
+        match self.client.stop(self.request_id).await {
+            // The writes that the agent reported before it died are still worth comparing.
             Ok(()) | Err(TrafficError::Ended { .. }) => {}
             Err(error) => return Err(error),
         }
-        let limit = self.limit;
-        self.end(limit).await
+
+        let limit = self.stop_timeout;
+        self.wait_for_ledger(limit).await
     }
 
-    /// Waits until the workload has sent as many writes as it was to.
+    /// Waits until the workload has sent its full count of writes.
     ///
     /// # Errors
-    /// It has no count, the agent died, or it is not through after ten minutes.
+    /// The workload has no count, the agent died, or the workload takes more than ten minutes.
     pub async fn finished(mut self) -> Result<Ledger, TrafficError> {
-        if !self.counted {
+        if !self.has_count {
             return Err(TrafficError::Endless);
         }
-        self.end(LONGEST).await
+        self.wait_for_ledger(FINISH_TIMEOUT).await
     }
 
-    async fn end(&mut self, limit: Duration) -> Result<Ledger, TrafficError> {
-        match timeout_at(Instant::now() + limit, &mut self.collector).await {
-            Ok(Ok(Ok(()) | Err(TrafficError::Ended { .. }))) => Ok(self.so_far()),
-            Ok(Ok(Err(error))) => Err(error),
-            Ok(Err(error)) => {
-                Err(TrafficError::Ended { doing: "writing".into(), how: error.to_string() })
-            }
-            Err(_) => {
-                Err(TrafficError::Silent { doing: "ending the writers".into(), waited: limit })
-            }
+    /// Waits until the collector has seen the last record, and returns the ledger.
+    async fn wait_for_ledger(&mut self, limit: Duration) -> Result<Ledger, TrafficError> {
+        let Ok(joined) = timeout_at(Instant::now() + limit, &mut self.collector).await else {
+            return Err(TrafficError::Silent { doing: "ending the writers".into(), waited: limit });
+        };
+        let collected = joined.map_err(|error| TrafficError::Ended {
+            doing: "writing".into(),
+            how: error.to_string(),
+        })?;
+
+        match collected {
+            Ok(()) | Err(TrafficError::Ended { .. }) => Ok(self.so_far()),
+            Err(error) => Err(error),
         }
     }
 }
@@ -180,29 +199,27 @@ impl Drop for Writing {
     }
 }
 
-async fn collect(
+/// Adds each write that the agent reports to the ledger, until the workload ends.
+async fn collect_writes(
     mut records: Records,
-    zero: u64,
+    zero_unix_ns: u64,
     seed: u64,
     ledger: Arc<Mutex<Ledger>>,
     progress: watch::Sender<Progress>,
 ) -> Result<(), TrafficError> {
-    let mut run_ids: HashMap<u64, Option<Arc<str>>> = HashMap::new();
-    let ended = loop {
+    let mut run_ids_by_connection: HashMap<u64, Option<Arc<str>>> = HashMap::new();
+    let result = loop {
         match records.next().await {
             Ok(What::Connected { connection, run_id, .. }) => {
-                run_ids.insert(connection, run_id.map(Arc::from));
+                run_ids_by_connection.insert(connection, run_id.map(Arc::from));
             }
             Ok(What::Written(written)) => {
-                let run_id = written
-                    .connection
-                    .and_then(|connection| run_ids.get(&connection).cloned().flatten());
-                progress.send_modify(|progress| match &written.fate {
-                    Fate::Acknowledged => progress.acknowledged += 1,
-                    Fate::Refused { .. } => progress.refused += 1,
-                    Fate::Unknown { .. } => progress.unknown += 1,
-                });
-                lock(&ledger).writes.push(write(written, zero, seed, run_id));
+                let run_id = match written.connection {
+                    Some(connection) => run_ids_by_connection.get(&connection).cloned().flatten(),
+                    None => None,
+                };
+                progress.send_modify(|progress| progress.count(&written.fate));
+                lock(&ledger).writes.push(ledger_entry(written, zero_unix_ns, seed, run_id));
             }
             Ok(What::Done) => {
                 for planned in &mut lock(&ledger).workloads {
@@ -214,11 +231,14 @@ async fn collect(
             Err(error) => break Err(error),
         }
     };
+
     progress.send_modify(|progress| progress.ended = true);
-    ended
+    result
 }
 
-fn write(written: Written, zero: u64, seed: u64, run_id: Option<Arc<str>>) -> Write {
+/// Converts the agent's report of a write. `zero_unix_ns` is the wall-clock time at which the
+/// agent's monotonic clock was zero.
+fn ledger_entry(written: Written, zero_unix_ns: u64, seed: u64, run_id: Option<Arc<str>>) -> Write {
     let Written { write: number, writer, db, key, kind, fate, sent_ns, answered_ns, .. } = written;
     Write {
         seed,
@@ -228,8 +248,8 @@ fn write(written: Written, zero: u64, seed: u64, run_id: Option<Arc<str>>) -> Wr
         key,
         kind,
         fate,
-        sent_unix_ns: zero + sent_ns,
-        answered_unix_ns: zero + answered_ns,
+        sent_unix_ns: zero_unix_ns + sent_ns,
+        answered_unix_ns: zero_unix_ns + answered_ns,
         run_id,
     }
 }

@@ -1,5 +1,7 @@
-//! Judges whether a workload listens again: it must be blocked and subscribed as before the fault,
-//! and stay so.
+//! Judges whether a workload listens to Redis again after a fault.
+//!
+//! A workload listens if it has connections that are blocked waiting for a job, or that are
+//! subscribed to a channel. After the fault it must get back to as many as before, and keep them.
 
 #[cfg(test)]
 mod tests;
@@ -8,13 +10,14 @@ use crate::survival::listening::{Level, Listener, Listening, Pods, Sample};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A stuck worker may still block for a moment, so only this long counts.
+/// How long a workload must keep listening. A stuck worker may still block for a moment.
 pub(in crate::survival) const STEADY_MS: u64 = 5000;
 const FEWEST_SAMPLES: usize = 6;
-/// A healthy worker may get an error or two, such as NOGROUP before it creates its group again.
+/// The number of errors from which a worker counts as refused. A healthy worker may get an error or
+/// two, such as NOGROUP before it creates its group again.
 const REPEATED_ERRORS: u64 = 5;
 
-/// What became of a workload, the best first.
+/// The result for one workload, ordered from best to worst.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(tag = "result", rename_all = "kebab-case")]
 pub(crate) enum Listens {
@@ -24,14 +27,14 @@ pub(crate) enum Listens {
         restarts: u64,
         exit_code: Option<i32>,
     },
-    /// It runs and shows no sign of being a worker.
+    /// The workload runs and shows no sign of being a worker.
     NoWorker {
         reason: String,
     },
     NotTested {
         reason: String,
     },
-    /// It exited, and nothing restarts it.
+    /// The workload exited, and nothing restarts it.
     Exits {
         exit_code: i32,
     },
@@ -48,7 +51,7 @@ impl Listens {
         }
     }
 
-    /// Whether it listens again; `None` if that is unknown.
+    /// Whether the workload listens again; `None` if that is unknown.
     pub(crate) fn verdict(&self) -> Option<bool> {
         match self {
             Self::Again { .. } => Some(true),
@@ -63,11 +66,11 @@ impl fmt::Display for Listens {
         match self {
             Self::Again { after_ms, restarts, exit_code } => {
                 write!(f, "listens again after {}.{} s", after_ms / 1000, after_ms % 1000 / 100)?;
+                let Some(code) = exit_code else { return Ok(()) };
+
                 let times =
                     if *restarts > 1 { format!(" {restarts} times") } else { String::new() };
-                exit_code.iter().try_for_each(|code| {
-                    write!(f, ": it exited with code {code} and was restarted{times}")
-                })
+                write!(f, ": it exited with code {code} and was restarted{times}")
             }
             Self::NoWorker { reason } | Self::NotTested { reason } => {
                 write!(f, "not tested: {reason}")
@@ -81,34 +84,41 @@ impl fmt::Display for Listens {
     }
 }
 
-/// The samples of the last `ms`; `None` if they do not cover that time.
-fn last(samples: &[Sample], ms: u64) -> Option<&[Sample]> {
-    let end = samples.last()?.at_ms;
-    let first = samples.iter().rposition(|sample| sample.at_ms + ms <= end)?;
-    Some(&samples[first.min(samples.len().checked_sub(FEWEST_SAMPLES)?)..])
+/// Returns the samples of the last `STEADY_MS`, and at least `FEWEST_SAMPLES` of them. Returns
+/// `None` if there are too few samples, or if they do not cover that time.
+fn recent_samples(samples: &[Sample]) -> Option<&[Sample]> {
+    let end_ms = samples.last()?.at_ms;
+    let start_by_time = samples.iter().rposition(|sample| sample.at_ms + STEADY_MS <= end_ms)?;
+    let start_by_count = samples.len().checked_sub(FEWEST_SAMPLES)?;
+    Some(&samples[start_by_time.min(start_by_count)..])
 }
 
-/// What four in five of the last samples reach. A worker is not blocked between two of its
-/// commands.
+/// Returns the level that four in five of the recent samples reach. Not all of them can, because a
+/// worker is not blocked between two of its commands.
 pub(crate) fn usual_level(samples: &[Sample]) -> Level {
-    let usual = |count: fn(&Sample) -> u64| {
-        let mut counts: Vec<u64> =
-            last(samples, STEADY_MS).unwrap_or_default().iter().map(count).collect();
-        counts.sort_unstable();
-        counts.get(counts.len() / 5).copied().unwrap_or(0)
-    };
+    let recent = recent_samples(samples).unwrap_or_default();
     Level {
-        blocked: usual(|sample| sample.level.blocked),
-        subscriptions: usual(|sample| sample.level.subscriptions),
+        blocked: usual_count(recent, |sample| sample.level.blocked),
+        subscriptions: usual_count(recent, |sample| sample.level.subscriptions),
     }
 }
 
-/// When the last samples begin, if they stay at this level.
+/// Returns the count that four in five of the samples reach; 0 if there are none.
+fn usual_count(samples: &[Sample], count: fn(&Sample) -> u64) -> u64 {
+    let mut counts: Vec<u64> = samples.iter().map(count).collect();
+    counts.sort_unstable();
+    counts.get(counts.len() / 5).copied().unwrap_or(0)
+}
+
+/// Returns the time of the first recent sample, if the recent samples stay at `level` without a
+/// restart.
 fn steady_since(samples: &[Sample], level: Level) -> Option<u64> {
-    let [first, .., end] = last(samples, STEADY_MS)? else { return None };
-    let is_steady =
-        [first.level, usual_level(samples), end.level].iter().all(|seen| seen.reaches(level));
-    (is_steady && first.restarts == end.restarts).then_some(first.at_ms)
+    let [first, .., last] = recent_samples(samples)? else { return None };
+    let is_steady = first.level.reaches(level)
+        && usual_level(samples).reaches(level)
+        && last.level.reaches(level);
+    let has_restarted = first.restarts != last.restarts;
+    (is_steady && !has_restarted).then_some(first.at_ms)
 }
 
 impl Listener {
@@ -116,124 +126,152 @@ impl Listener {
         self.before.iter().any(|sample| sample.level.blocked > 0 || sample.popped_s.is_some())
     }
 
-    /// How it listened before the fault. If it takes jobs, its subscriptions alone prove nothing.
+    /// Returns the level at which the workload listened before the fault; `None` if it did not
+    /// listen steadily.
     pub(crate) fn baseline(&self) -> Option<Level> {
-        Some(usual_level(&self.before))
-            .filter(|level| level.listens() && (level.blocked > 0 || !self.takes_jobs()))
-    }
-
-    /// Whether all its pods are connected, and it has stopped adding listeners.
-    pub(in crate::survival) fn has_settled(&self) -> bool {
-        let Some((level, end)) = self.baseline().zip(self.before.last()) else { return false };
-        end.pods == Pods::Connected
-            && end.level == level
-            && steady_since(&self.before, level).is_some()
-    }
-
-    /// Its restarts since the fault.
-    pub(crate) fn restarts(&self) -> u64 {
-        self.after
-            .last()
-            .zip(self.before.last())
-            .map_or(0, |(after, before)| after.restarts.saturating_sub(before.restarts))
-    }
-
-    /// It ran before the fault, has failed since, and nothing restarts it. Whether it blocked or
-    /// polled, it takes no more jobs.
-    fn fatal_exit(&self) -> Option<Listens> {
-        let was_up = self.obstacle.is_none()
-            && self.before.last().is_some_and(|end| end.pods >= Pods::Running && end.restarts == 0);
-        self.final_result().filter(|result| {
-            was_up && matches!(result, Listens::Exits { exit_code } if *exit_code != 0)
-        })
-    }
-
-    /// The result, if more samples cannot change it.
-    pub(in crate::survival) fn final_result(&self) -> Option<Listens> {
-        let (restarts, end) = (self.restarts(), self.after.last()?);
-        let exit_code = self.last_exit.filter(|_| restarts > 0 || end.pods < Pods::Running);
-        match exit_code {
-            Some(exit_code) if !self.restart.follows(exit_code) => {
-                Some(Listens::Exits { exit_code })
-            }
-            _ => Some(Listens::Again {
-                after_ms: steady_since(&self.after, self.baseline()?)?,
-                restarts,
-                exit_code,
-            }),
+        let level = usual_level(&self.before);
+        // For a workload that takes jobs, subscriptions alone prove nothing.
+        if level.blocked == 0 && self.takes_jobs() {
+            return None;
         }
+        level.listens().then_some(level)
+    }
+
+    /// Whether all pods of the workload are connected, and it has stopped adding listeners.
+    pub(in crate::survival) fn has_settled(&self) -> bool {
+        let Some(baseline) = self.baseline() else { return false };
+        let Some(latest) = self.before.last() else { return false };
+        latest.pods == Pods::Connected
+            && latest.level == baseline
+            && steady_since(&self.before, baseline).is_some()
+    }
+
+    /// Returns the number of restarts since the fault.
+    pub(crate) fn restarts(&self) -> u64 {
+        match (self.before.last(), self.after.last()) {
+            (Some(before), Some(after)) => after.restarts.saturating_sub(before.restarts),
+            _ => 0,
+        }
+    }
+
+    /// Returns `Exits` if the workload ran before the fault, has failed since, and is not
+    /// restarted. It then takes no more jobs, whether it blocked or polled for them.
+    fn fatal_exit(&self) -> Option<Listens> {
+        let last_before = self.before.last()?;
+        let was_up = last_before.pods >= Pods::Running && last_before.restarts == 0;
+        if self.obstacle.is_some() || !was_up {
+            return None;
+        }
+
+        match self.final_result()? {
+            Listens::Exits { exit_code } if exit_code != 0 => Some(Listens::Exits { exit_code }),
+            _ => None,
+        }
+    }
+
+    /// Returns the result if more samples cannot change it, and `None` otherwise.
+    pub(in crate::survival) fn final_result(&self) -> Option<Listens> {
+        let latest = self.after.last()?;
+        let restarts = self.restarts();
+        let has_exited_since_fault = restarts > 0 || latest.pods < Pods::Running;
+        let exit_code = if has_exited_since_fault { self.last_exit } else { None };
+
+        if let Some(exit_code) = exit_code
+            && !self.restart.follows(exit_code)
+        {
+            return Some(Listens::Exits { exit_code });
+        }
+
+        let after_ms = steady_since(&self.after, self.baseline()?)?;
+        Some(Listens::Again { after_ms, restarts, exit_code })
     }
 }
 
 impl Listening {
+    /// Returns the result for one workload at the end of the run.
     pub(crate) fn check(&self, listener: &Listener) -> Listens {
-        if let Some(result) = listener
+        let certain_result = listener
             .fatal_exit()
             .or_else(|| self.untestable(listener))
-            .or_else(|| listener.final_result())
-        {
+            .or_else(|| listener.final_result());
+        if let Some(result) = certain_result {
             return result;
         }
-        match last(&listener.after, STEADY_MS) {
+
+        match recent_samples(&listener.after) {
             None => Listens::NotTested {
                 reason: "Redis did not answer CLIENT LIST after the fault".into(),
             },
-            Some(end) if self.is_busy(listener, end) => {
+            Some(recent) if self.is_busy(listener, recent) => {
                 Listens::NotTested { reason: "it is busy or polls since the fault".into() }
             }
             Some(_) => Listens::Never,
         }
     }
 
-    /// Why no fault can show anything about it.
+    /// Returns a result that says why a fault cannot show anything about this workload; `None` if
+    /// the workload can be tested.
     pub(crate) fn untestable(&self, listener: &Listener) -> Option<Listens> {
-        let end = listener.before.last().copied().unwrap_or_default();
-        let hides_pops = self.served_pops
-            && self.other_address.is_none()
-            && !self.workloads.iter().any(Listener::takes_jobs);
-        let is_down = end.pods < Pods::Running || end.restarts > 1;
-        let reason = match (&listener.obstacle, listener.baseline(), &self.other_address) {
-            (Some(obstacle), ..) => obstacle.clone(),
-            (_, Some(_), _) if !hides_pops => return None,
-            _ if is_down => format!(
-                "it does not start: {}",
-                listener.trouble.as_deref().unwrap_or("it has no pod")
-            ),
-            (_, _, Some(address)) if end.connections == 0 => {
-                format!(
-                    "Redis sees a listener at {address} and none at its pods; a proxy may hide \
-                     their addresses"
-                )
-            }
-            _ if listener.takes_jobs()
-                || listener.before.iter().any(|sample| sample.level.listens()) =>
-            {
-                "it polls or is busy, so it was not steadily blocked before the fault".into()
-            }
-            _ if end.connections == 0 => {
-                return Some(Listens::NoWorker {
-                    reason: "it kept no connection to Redis before the fault".into(),
-                });
-            }
-            _ => {
-                return Some(Listens::NoWorker {
-                    reason: "it neither blocked nor subscribed before the fault; it may poll"
-                        .into(),
-                });
-            }
+        if let Some(obstacle) = &listener.obstacle {
+            return Some(Listens::NotTested { reason: obstacle.clone() });
+        }
+        if listener.baseline().is_some() && !self.has_unexplained_pops() {
+            return None;
+        }
+
+        let last_before = listener.before.last().copied().unwrap_or_default();
+        if last_before.pods < Pods::Running || last_before.restarts > 1 {
+            let trouble = listener.trouble.as_deref().unwrap_or("it has no pod");
+            return Some(Listens::NotTested { reason: format!("it does not start: {trouble}") });
+        }
+
+        let is_connected = last_before.connections > 0;
+        if !is_connected && let Some(address) = &self.other_address {
+            let reason = format!(
+                "Redis sees a listener at {address} and none at its pods; a proxy may hide their \
+                 addresses"
+            );
+            return Some(Listens::NotTested { reason });
+        }
+
+        let listened_at_times = listener.before.iter().any(|sample| sample.level.listens());
+        if listener.takes_jobs() || listened_at_times {
+            let reason = "it polls or is busy, so it was not steadily blocked before the fault";
+            return Some(Listens::NotTested { reason: reason.into() });
+        }
+
+        let reason = if is_connected {
+            "it neither blocked nor subscribed before the fault; it may poll"
+        } else {
+            "it kept no connection to Redis before the fault"
         };
-        Some(Listens::NotTested { reason })
+        Some(Listens::NoWorker { reason: reason.into() })
     }
 
-    /// Whether it listens now and then, or keeps asking for jobs without being refused.
-    fn is_busy(&self, listener: &Listener, end: &[Sample]) -> bool {
-        let level = usual_level(&listener.before);
+    /// Whether Redis served blocking pops, although no client was seen to take jobs. Any of the
+    /// workloads may then be taking jobs unseen.
+    fn has_unexplained_pops(&self) -> bool {
+        self.served_pops
+            && self.other_address.is_none()
+            && !self.workloads.iter().any(Listener::takes_jobs)
+    }
+
+    /// Whether the workload listens now and then, or keeps asking for jobs without being refused.
+    fn is_busy(&self, listener: &Listener, recent: &[Sample]) -> bool {
+        let level_before = usual_level(&listener.before);
+        if usual_level(recent).subscriptions < level_before.subscriptions {
+            return false;
+        }
+
         let is_refused = self.errors_of(listener).values().sum::<u64>() >= REPEATED_ERRORS;
-        let asks = |sample: &Sample| {
-            !is_refused && sample.popped_s.is_some_and(|seconds| seconds * 1000 <= 2 * STEADY_MS)
-        };
-        let active =
-            end.iter().filter(|sample| sample.level.reaches(level) || asks(sample)).count();
-        usual_level(end).subscriptions >= level.subscriptions && active > end.len() / 5
+        let mut active_samples = 0;
+        for sample in recent {
+            let popped_recently =
+                sample.popped_s.is_some_and(|seconds| seconds * 1000 <= 2 * STEADY_MS);
+            if sample.level.reaches(level_before) || (popped_recently && !is_refused) {
+                active_samples += 1;
+            }
+        }
+        active_samples > recent.len() / 5
     }
 }

@@ -1,5 +1,8 @@
-//! Sends the command of a feature: with types, through all pages, and perhaps on the connection of
-//! an earlier write.
+//! Sends a command from a feature file to Redis.
+//!
+//! The reply can keep its RESP 3 types, and a command with a cursor is repeated for all pages. A
+//! connection can stay open as a named session, so that a later command follows an earlier write on
+//! the same connection.
 
 use super::{
     connection::{Connection, Lost},
@@ -11,57 +14,81 @@ use futures::future::join_all;
 use std::{collections::HashMap, sync::Arc};
 use tokio::{sync::Mutex, time::Instant};
 
-/// No further page is fetched beyond this many items.
-const MOST_ITEMS: usize = 200_000;
+/// No further page is fetched once this many items have been read.
+const MAX_ITEMS: usize = 200_000;
 
-/// The connections that stay open, by name.
+/// The connections that stay open between commands, by session name.
 #[derive(Clone, Default)]
-pub(super) struct Sessions(Arc<Mutex<HashMap<String, (Address, Connection)>>>);
+pub(super) struct Sessions(Arc<Mutex<HashMap<String, OpenSession>>>);
+
+struct OpenSession {
+    address: Address,
+    connection: Connection,
+}
 
 impl Sessions {
-    /// One outcome for each connection.
-    pub(super) async fn ask(&self, address: &Address, question: &Question) -> Vec<Outcome> {
-        let (address, mut open) = match (self.take(&question.session).await, &question.session) {
-            (Some((own, connection)), Session::Resume(_)) => (own, vec![Ok(connection)]),
-            (None, Session::Resume(_)) => return vec![Outcome::SessionEnded; question.connections],
-            (Some((own, connection)), _) if is_same(&own, address) => (own, vec![Ok(connection)]),
+    /// Sends the command on the requested number of connections, and returns one outcome for each.
+    pub(super) async fn ask(&self, address: &Address, request: &Question) -> Vec<Outcome> {
+        let must_resume = matches!(request.session, Session::Resume(_));
+        let (address, mut connections) = match self.take(&request.session).await {
+            Some(session) if must_resume || is_same_login(&session.address, address) => {
+                (session.address, vec![Ok(session.connection)])
+            }
+            None if must_resume => return vec![Outcome::SessionEnded; request.connections],
             _ => (address.clone(), Vec::new()),
         };
-        let connecting: Vec<_> = (open.len()..question.connections)
-            .map(|_| connect(&address, question.limits))
+
+        let connecting: Vec<_> = (connections.len()..request.connections)
+            .map(|_| connect(&address, request.limits))
             .collect();
-        open.extend(join_all(connecting).await);
+        connections.extend(join_all(connecting).await);
+
         let mut exchanges = Vec::new();
-        for connection in &mut open {
-            exchanges.push(outcome(connection, question));
+        for connection in &mut connections {
+            exchanges.push(outcome_on(connection, request));
         }
         let outcomes = join_all(exchanges).await;
-        if let Session::Keep(name) | Session::Resume(name) = &question.session
-            && let (Some(Ok(connection)), Some(Outcome::Reply(_) | Outcome::Error(_))) =
-                (open.pop(), outcomes.last())
+
+        // A connection can only be used again if its reply has arrived.
+        let last_has_reply = matches!(outcomes.last(), Some(Outcome::Reply(_) | Outcome::Error(_)));
+        if let Some(name) = session_name(&request.session)
+            && let Some(Ok(connection)) = connections.pop()
+            && last_has_reply
         {
-            self.0.lock().await.insert(name.clone(), (address, connection));
+            self.0.lock().await.insert(name.to_owned(), OpenSession { address, connection });
         }
         outcomes
     }
 
-    async fn take(&self, session: &Session) -> Option<(Address, Connection)> {
-        let (Session::Keep(name) | Session::Resume(name)) = session else { return None };
-        let (address, mut connection) = self.0.lock().await.remove(name)?;
-        (!connection.is_stale()).then_some((address, connection))
+    /// Removes the named session and returns it, unless its connection is no longer usable.
+    async fn take(&self, mode: &Session) -> Option<OpenSession> {
+        let name = session_name(mode)?;
+        let mut session = self.0.lock().await.remove(name)?;
+        if session.connection.is_stale() { None } else { Some(session) }
     }
 }
 
-fn is_same(one: &Address, other: &Address) -> bool {
-    (&one.host, one.port, one.db, &one.username, &one.password)
-        == (&other.host, other.port, other.db, &other.username, &other.password)
+fn session_name(mode: &Session) -> Option<&str> {
+    match mode {
+        Session::Keep(name) | Session::Resume(name) => Some(name.as_str()),
+        Session::None => None,
+    }
 }
 
-async fn outcome(connection: &mut Result<Connection, Lost>, question: &Question) -> Outcome {
+/// Whether both addresses have the same server, database and credentials.
+fn is_same_login(left: &Address, right: &Address) -> bool {
+    let is_same_database =
+        left.host == right.host && left.port == right.port && left.db == right.db;
+    is_same_database && left.username == right.username && left.password == right.password
+}
+
+/// Runs the command on one connection. If connecting failed, that error is the outcome.
+async fn outcome_on(connection: &mut Result<Connection, Lost>, request: &Question) -> Outcome {
     let reply = match connection {
-        Ok(connection) => exchange(connection, question).await,
-        Err(lost) => Err(lost.clone()),
+        Ok(connection) => run_command(connection, request).await,
+        Err(error) => Err(error.clone()),
     };
+
     match reply {
         Ok(Tree::Leaf(Value::Error(error))) => Outcome::Error(error),
         Ok(tree) => Outcome::Reply(tree),
@@ -70,36 +97,49 @@ async fn outcome(connection: &mut Result<Connection, Lost>, question: &Question)
     }
 }
 
-async fn exchange(connection: &mut Connection, question: &Question) -> Result<Tree, Lost> {
-    let last_page_at = Instant::now() + question.limits.answer() / 2;
-    let mut words: Vec<Vec<u8>> = question.command.iter().map(|word| word.0.clone()).collect();
-    // Any reply will do: after an error, the server goes on in RESP 2.
-    send(connection, &["HELLO", if question.wants_types { "3" } else { "2" }]).await?;
-    let Some(cursor) = question.cursor.filter(|cursor| *cursor < words.len()) else {
-        return send(connection, &words).await;
+/// Selects the protocol version and sends the command. The pages of a command with a cursor are
+/// merged into one reply.
+async fn run_command(connection: &mut Connection, request: &Question) -> Result<Tree, Lost> {
+    let paging_deadline = Instant::now() + request.limits.answer() / 2;
+    let mut args: Vec<Vec<u8>> = request.command.iter().map(|arg| arg.0.clone()).collect();
+
+    // The reply does not matter: after an error, the server continues in RESP 2.
+    let resp_version = if request.wants_types { "3" } else { "2" };
+    send_and_read(connection, &["HELLO", resp_version]).await?;
+
+    let Some(cursor_index) = request.cursor.filter(|index| *index < args.len()) else {
+        return send_and_read(connection, &args).await;
     };
+
     let mut items = Vec::new();
     loop {
-        let reply = send(connection, &words).await?;
-        let Some((next, page)) = page_of(&reply) else { return Ok(reply) };
+        let reply = send_and_read(connection, &args).await?;
+        let Some((next_cursor, page)) = split_page(&reply) else { return Ok(reply) };
         items.extend_from_slice(page);
-        if next.0 == b"0" || items.len() >= MOST_ITEMS || Instant::now() >= last_page_at {
-            return Ok(Tree::List(vec![Tree::Leaf(Value::Bytes(next.clone())), Tree::List(items)]));
+
+        let is_last_page = next_cursor.0 == b"0";
+        if is_last_page || items.len() >= MAX_ITEMS || Instant::now() >= paging_deadline {
+            let cursor = Tree::Leaf(Value::Bytes(next_cursor.clone()));
+            return Ok(Tree::List(vec![cursor, Tree::List(items)]));
         }
-        words[cursor].clone_from(&next.0);
+        args[cursor_index].clone_from(&next_cursor.0);
     }
 }
 
-/// The next cursor and the items.
-fn page_of(reply: &Tree) -> Option<(&Bytes, &[Tree])> {
+/// Splits a reply like that of `SCAN` into the next cursor and the items. Returns `None` for a
+/// reply of any other shape.
+fn split_page(reply: &Tree) -> Option<(&Bytes, &[Tree])> {
     let Tree::List(parts) = reply else { return None };
     let [Tree::Leaf(Value::Bytes(cursor)), Tree::List(items)] = &parts[..] else { return None };
     Some((cursor, items))
 }
 
-async fn send<A: AsRef<[u8]>>(connection: &mut Connection, words: &[A]) -> Result<Tree, Lost> {
-    let mut packed = Vec::new();
-    connection.encode(words, &mut packed);
-    connection.send(&packed).await?;
+async fn send_and_read<A: AsRef<[u8]>>(
+    connection: &mut Connection,
+    args: &[A],
+) -> Result<Tree, Lost> {
+    let mut encoded = Vec::new();
+    connection.encode(args, &mut encoded);
+    connection.send(&encoded).await?;
     connection.read(resp::parse_tree, connection.deadline()).await
 }

@@ -1,4 +1,7 @@
-//! One connection to a Redis, with exact knowledge of what was sent on it and what came back.
+//! A connection to Redis that knows whether a failed command was sent.
+//!
+//! The difference matters when writes are checked later. A command that never left cannot have run,
+//! while one that was sent without a reply may have.
 
 use super::{
     resp,
@@ -11,179 +14,182 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// Said where the pod's resolver finds no address for a name, or has no time for it.
+// The agent's protocol carries errors as text, so the driver recognises them by these parts.
+
+/// Part of the error when the pod's resolver finds no address for a host name, or times out.
 pub(super) const UNRESOLVED: &str = "its name is not found";
-/// Said where a connection is neither taken nor refused in time.
-const UNANSWERED: &str = "no connection within";
+/// Part of the error when a connection is neither accepted nor refused in time.
+const CONNECT_TIMED_OUT: &str = "no connection within";
+/// The start of every error for a connection to Redis that did not open.
+const CANNOT_CONNECT: &str = "cannot connect to";
 
-/// Begins the reason why a connection to Redis did not open.
-const NOT_SENT: &str = "cannot connect to";
-
-/// Whether a command or an HTTP request failed before it left. The agent's protocol carries reasons
-/// as text.
+/// Whether the error says that a command or an HTTP request failed before it was sent.
 pub(crate) fn was_not_sent(reason: &str) -> bool {
-    reason.contains(NOT_SENT) || reason.contains(&format!(": not {}", super::http::CONNECTED))
+    reason.contains(CANNOT_CONNECT) || reason.contains(&format!(": not {}", super::http::CONNECTED))
 }
 
-/// Whether a host name has no address.
+/// Whether the error says that a host name has no address.
 pub(crate) fn is_unresolved(reason: &str) -> bool {
     reason.contains(UNRESOLVED)
 }
 
-/// Whether no server was met at all: a busy machine does that to a healthy one, too.
+/// Whether the error says that no server was reached at all. On a busy machine, that can happen
+/// with a healthy server too.
 pub(in crate::survival::traffic) fn connect_failed(reason: &str) -> bool {
-    [UNRESOLVED, UNANSWERED].iter().any(|said| reason.contains(said))
+    reason.contains(UNRESOLVED) || reason.contains(CONNECT_TIMED_OUT)
 }
 
 /// Whether the reply says that the command is disabled, forbidden to this user, or unknown to a
 /// proxy.
 pub(super) fn is_unavailable(reply: &Value) -> bool {
-    matches!(reply, Value::Error(text) if ["NOPERM", "unknown command", "unsupported command"].iter().any(|words| text.contains(words)))
+    let Value::Error(message) = reply else { return false };
+    ["NOPERM", "unknown command", "unsupported command"].iter().any(|part| message.contains(part))
 }
 
-/// Why there is no connection, or why an exchange gave no reply. The connection must not be used
-/// again: what did not leave may still wait in it.
+/// The reason why a connection did not open, or why a command got no reply.
+///
+/// The connection must not be used again, because unsent bytes may still be buffered in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Lost {
-    /// Not one byte of the command left: it cannot have been carried out.
+    /// No byte of the command was sent, so it cannot have run.
     NotSent(String),
-    /// Something was sent: it may have been carried out.
+    /// Some bytes were sent, so the command may have run.
     Unknown(String),
 }
 
 impl From<Lost> for String {
-    fn from(lost: Lost) -> Self {
-        match lost {
-            Lost::NotSent(why) | Lost::Unknown(why) => why,
+    fn from(error: Lost) -> Self {
+        match error {
+            Lost::NotSent(reason) | Lost::Unknown(reason) => reason,
         }
     }
 }
 
-/// An open connection that has shaken hands.
+/// An open connection that has completed its handshake.
 pub(super) struct Connection {
     stream: Stream,
+    /// Bytes that have arrived but are not yet parsed.
     received: Vec<u8>,
-    answer: Duration,
-    renamed: BTreeMap<String, String>,
-    /// The address that the name stood for.
+    reply_timeout: Duration,
+    renamed_commands: BTreeMap<String, String>,
+    /// The address that the host name resolved to.
     pub(super) peer: SocketAddr,
-    /// The server's own id, new with each start; `None` where the user may not ask.
+    /// The server's `run_id`, which changes with each start. `None` if `INFO` is unavailable.
     pub(super) run_id: Option<String>,
 }
 
 impl Connection {
-    /// Looks the address's own host up by the pod's resolver, connects, with TLS where the address
-    /// asks for it, and shakes hands: AUTH, SELECT, INFO server.
+    /// Connects to the host and port of the address, with TLS if it asks for that, and sends the
+    /// handshake. The address's route is ignored.
     pub(super) async fn to(address: &Address, limits: Limits) -> Result<Self, Lost> {
-        // Until TLS stands no command can have been carried out, whatever keeps it from standing.
-        let refused =
-            |why: &dyn std::fmt::Display| Lost::NotSent(format!("{NOT_SENT} {address:?}: {why}"));
-        let deadline = Instant::now() + limits.connect();
-        let connected = async {
-            let found = lookup_host((address.host.as_str(), address.port)).await;
-            let found: Vec<SocketAddr> =
-                found.map_err(|error| refused(&format_args!("{UNRESOLVED}: {error}")))?.collect();
-            TcpStream::connect(found.as_slice()).await.map_err(|error| refused(&error))
-        };
-        let late = |what: &str| refused(&format_args!("{what} {:?}", limits.connect()));
-        let socket = timeout_at(deadline, connected).await.map_err(|_| late(UNANSWERED))??;
-        let prepared = socket.set_nodelay(true).and_then(|()| socket.peer_addr());
-        let peer = prepared.map_err(|error| refused(&error))?;
-        let stream =
-            match timeout_at(deadline, Stream::over(socket, address.tls.as_ref(), &address.host))
-                .await
-            {
-                Ok(stream) => stream.map_err(|why| refused(&why))?,
-                // Redis takes the first words of TLS for a command whose end it waits for.
-                Err(_) => {
-                    return Err(late(
-                        "no answer to a TLS handshake (the server may not speak TLS) within",
-                    ));
-                }
-            };
+        // Whatever fails here, no command has been sent yet.
+        let (stream, peer) = open_stream(address, limits.connect())
+            .await
+            .map_err(|reason| Lost::NotSent(format!("{CANNOT_CONNECT} {address:?}: {reason}")))?;
+
         let mut connection = Self {
             stream,
             received: Vec::with_capacity(4096),
-            answer: limits.answer(),
-            renamed: address.renamed.clone(),
+            reply_timeout: limits.answer(),
+            renamed_commands: address.renamed.clone(),
             peer,
             run_id: None,
         };
-        connection.shake_hands(address).await?;
+        connection.handshake(address).await?;
         Ok(connection)
     }
 
-    async fn shake_hands(&mut self, address: &Address) -> Result<(), Lost> {
-        let mut commands: Vec<Vec<&str>> = Vec::new();
+    /// Sends `AUTH`, `SELECT` and `INFO server`, as far as they apply, and stores the `run_id`.
+    async fn handshake(&mut self, address: &Address) -> Result<(), Lost> {
         let db = address.db.to_string();
+        let mut commands: Vec<Vec<&str>> = Vec::new();
         match (&address.username, &address.password) {
             (Some(user), Some(password)) => commands.push(vec!["AUTH", user, password]),
             (None, Some(password)) => commands.push(vec!["AUTH", password]),
             (_, None) => {}
         }
-        // A user without the right to SELECT may still use database 0.
+        // A user who may not run SELECT can still use database 0.
         if address.db != 0 {
             commands.push(vec!["SELECT", &db]);
         }
-        if !self.renamed.get("INFO").is_some_and(String::is_empty) {
+        let info_is_disabled = self.renamed_commands.get("INFO").is_some_and(String::is_empty);
+        if !info_is_disabled {
             commands.push(vec!["INFO", "server"]);
         }
-        let replies = self.all(&commands).await.map_err(|lost| match lost {
-            Lost::Unknown(why) if !self.stream.is_refused() => {
-                Lost::Unknown(format!("{why} (handshake)"))
-            }
-            Lost::NotSent(why) | Lost::Unknown(why) => Lost::NotSent(format!("{why} (handshake)")),
-        })?;
+
+        let replies = self.all(&commands).await.map_err(|error| self.handshake_error(error))?;
+
         for (command, reply) in commands.iter().zip(replies) {
             match (command[0], reply) {
-                ("INFO", Value::Bytes(info)) => self.run_id = run_id(&info.text()),
-                // A user without the right to ask may still write.
+                ("INFO", Value::Bytes(info)) => self.run_id = parse_run_id(&info.text()),
+                // A user who may not run INFO can still write.
                 ("INFO", reply) if is_unavailable(&reply) => {}
-                (_, Value::Error(text)) => return Err(Lost::NotSent(text)),
+                (_, Value::Error(message)) => return Err(Lost::NotSent(message)),
                 ("AUTH" | "SELECT", Value::Status(_)) => {}
                 (name, other) => {
-                    return Err(Lost::Unknown(format!(
-                        "{name} was answered by {}: this is not Redis",
-                        other.to_json()
-                    )));
+                    let reason =
+                        format!("{name} was answered by {}: this is not Redis", other.to_json());
+                    return Err(Lost::Unknown(reason));
                 }
             }
         }
         Ok(())
     }
 
+    /// Marks an error as one of the handshake. If the server rejected the TLS session, the commands
+    /// count as not sent.
+    fn handshake_error(&self, error: Lost) -> Lost {
+        match error {
+            Lost::Unknown(reason) if !self.stream.is_refused() => {
+                Lost::Unknown(format!("{reason} (handshake)"))
+            }
+            Lost::NotSent(reason) | Lost::Unknown(reason) => {
+                Lost::NotSent(format!("{reason} (handshake)"))
+            }
+        }
+    }
+
     pub(super) fn into_stream(self) -> Stream {
         self.stream
     }
 
-    /// Whether the other side has closed the connection, or spoken unasked, since the last
-    /// exchange.
+    /// Whether the server has closed the connection, or sent unexpected data, since the last reply.
     pub(super) fn is_stale(&mut self) -> bool {
         !self.received.is_empty() || !self.stream.is_quiet()
     }
 
-    /// Encodes a command under the name that it has on this server. A disabled command keeps its
-    /// name, so that Redis' error names it.
-    pub(super) fn encode<A: AsRef<[u8]>>(&self, args: &[A], into: &mut Vec<u8>) {
-        let command = args.first().filter(|_| !self.renamed.is_empty());
-        match command.and_then(|command| {
-            self.renamed.get(&String::from_utf8_lossy(command.as_ref()).to_ascii_uppercase())
-        }) {
-            Some(name) if !name.is_empty() => {
-                let args: Vec<&[u8]> = std::iter::once(name.as_bytes())
-                    .chain(args[1..].iter().map(AsRef::as_ref))
-                    .collect();
-                resp::encode(&args, into);
+    /// Appends a command to `buffer`, under the name that the command has on this server.
+    pub(super) fn encode<A: AsRef<[u8]>>(&self, args: &[A], buffer: &mut Vec<u8>) {
+        if let Some((command, rest)) = args.split_first()
+            && let Some(new_name) = self.new_name_of(command.as_ref())
+        {
+            let mut renamed_args: Vec<&[u8]> = vec![new_name.as_bytes()];
+            for arg in rest {
+                renamed_args.push(arg.as_ref());
             }
-            _ => resp::encode(args, into),
+            resp::encode(&renamed_args, buffer);
+        } else {
+            resp::encode(args, buffer);
         }
     }
 
-    /// One command, one reply.
+    /// Returns the name that a command was renamed to. Returns `None` for a disabled command too,
+    /// so that it is sent under its usual name and Redis' error names it.
+    fn new_name_of(&self, command: &[u8]) -> Option<&str> {
+        if self.renamed_commands.is_empty() {
+            return None;
+        }
+
+        let usual_name = String::from_utf8_lossy(command).to_ascii_uppercase();
+        let new_name = self.renamed_commands.get(&usual_name)?;
+        if new_name.is_empty() { None } else { Some(new_name.as_str()) }
+    }
+
+    /// Sends one command and reads its reply.
     pub(super) async fn command<A: AsRef<[u8]>>(&mut self, args: &[A]) -> Result<Value, Lost> {
-        let mut packed = Vec::with_capacity(128);
-        self.encode(args, &mut packed);
-        let mut replies = self.exchange(&packed, 1).await?;
+        let mut encoded = Vec::with_capacity(128);
+        self.encode(args, &mut encoded);
+        let mut replies = self.exchange(&encoded, 1).await?;
         replies.pop().ok_or_else(|| Lost::Unknown("no reply".into()))
     }
 
@@ -192,47 +198,48 @@ impl Connection {
         if commands.is_empty() {
             return Ok(Vec::new());
         }
-        let mut packed = Vec::new();
+
+        let mut encoded = Vec::new();
         for command in commands {
-            self.encode(command, &mut packed);
+            self.encode(command, &mut encoded);
         }
-        self.exchange(&packed, commands.len()).await
+        self.exchange(&encoded, commands.len()).await
     }
 
-    /// Sends packed commands and reads as many replies as asked for, within the limit of one
-    /// answer.
-    async fn exchange(&mut self, packed: &[u8], replies: usize) -> Result<Vec<Value>, Lost> {
-        self.send(packed).await?;
-        let mut values = Vec::with_capacity(replies);
-        let deadline = Instant::now() + self.answer;
-        while values.len() < replies {
-            values.push(self.reply(deadline).await?);
+    /// Sends encoded commands and reads their replies, which share one reply timeout.
+    async fn exchange(&mut self, encoded: &[u8], reply_count: usize) -> Result<Vec<Value>, Lost> {
+        self.send(encoded).await?;
+
+        let mut replies = Vec::with_capacity(reply_count);
+        let deadline = self.deadline();
+        while replies.len() < reply_count {
+            replies.push(self.reply(deadline).await?);
         }
-        Ok(values)
+        Ok(replies)
     }
 
-    /// Sends bytes; an error before the first byte went means that nothing was sent.
-    pub(super) async fn send(&mut self, packed: &[u8]) -> Result<(), Lost> {
-        let before = self.stream.left();
-        let failed = match timeout_at(Instant::now() + self.answer, self.stream.send(packed)).await
-        {
+    /// Sends encoded commands. The error says whether any byte was sent.
+    pub(super) async fn send(&mut self, encoded: &[u8]) -> Result<(), Lost> {
+        let sent_before = self.stream.left();
+        let reason = match timeout_at(self.deadline(), self.stream.send(encoded)).await {
             Ok(Ok(())) => return Ok(()),
             Ok(Err(error)) => format!("the connection broke while sending: {error}"),
-            Err(_) => format!("not sent within {:?}", self.answer),
+            Err(_) => format!("not sent within {:?}", self.reply_timeout),
         };
-        Err(if self.stream.left() == before {
-            Lost::NotSent(failed)
+
+        if self.stream.left() == sent_before {
+            Err(Lost::NotSent(reason))
         } else {
-            Lost::Unknown(failed)
-        })
+            Err(Lost::Unknown(reason))
+        }
     }
 
-    /// Reads one reply.
+    /// Reads one reply in RESP 2.
     pub(super) async fn reply(&mut self, deadline: Instant) -> Result<Value, Lost> {
         self.read(resp::parse, deadline).await
     }
 
-    /// Reads one reply with this parser.
+    /// Reads one reply with the given parser.
     pub(super) async fn read<T>(
         &mut self,
         parse: fn(&[u8]) -> resp::Parsed<T>,
@@ -240,38 +247,65 @@ impl Connection {
     ) -> Result<T, Lost> {
         loop {
             match parse(&self.received) {
-                Ok(Some((value, taken))) => {
-                    self.received.drain(..taken);
-                    return Ok(value);
+                Ok(Some((reply, length))) => {
+                    self.received.drain(..length);
+                    return Ok(reply);
                 }
                 Ok(None) => {}
-                Err(garbage) => return Err(Lost::Unknown(garbage.0)),
+                Err(error) => return Err(Lost::Unknown(error.0)),
             }
-            let partly = if self.received.is_empty() { "" } else { " in the middle of a reply" };
-            match timeout_at(deadline, self.stream.receive(&mut self.received)).await {
-                Ok(Ok(0)) => {
-                    return Err(Lost::Unknown(format!("the connection was closed{partly}")));
-                }
-                Ok(Ok(_)) => {}
-                Ok(Err(error)) => {
-                    return Err(Lost::Unknown(format!("the connection broke{partly}: {error}")));
-                }
-                Err(_) => {
-                    return Err(Lost::Unknown(format!(
-                        "no answer within {:?}{partly}",
-                        self.answer
-                    )));
-                }
-            }
+            self.receive_more(deadline).await.map_err(Lost::Unknown)?;
         }
     }
 
-    /// The deadline of an answer that is asked for now.
+    /// Waits for more bytes and appends them to `received`.
+    async fn receive_more(&mut self, deadline: Instant) -> Result<(), String> {
+        let position = if self.received.is_empty() { "" } else { " in the middle of a reply" };
+        match timeout_at(deadline, self.stream.receive(&mut self.received)).await {
+            Ok(Ok(0)) => Err(format!("the connection was closed{position}")),
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => Err(format!("the connection broke{position}: {error}")),
+            Err(_) => Err(format!("no answer within {:?}{position}", self.reply_timeout)),
+        }
+    }
+
+    /// Returns the deadline for the reply to a command that is sent now.
     pub(super) fn deadline(&self) -> Instant {
-        Instant::now() + self.answer
+        Instant::now() + self.reply_timeout
     }
 }
 
-fn run_id(info: &str) -> Option<String> {
+/// Resolves the host, connects and does any TLS handshake, all within `timeout`. Returns the stream
+/// and the server's address.
+async fn open_stream(address: &Address, timeout: Duration) -> Result<(Stream, SocketAddr), String> {
+    let deadline = Instant::now() + timeout;
+
+    let socket = match timeout_at(deadline, connect_tcp(address)).await {
+        Ok(connected) => connected?,
+        Err(_) => return Err(format!("{CONNECT_TIMED_OUT} {timeout:?}")),
+    };
+    socket.set_nodelay(true).map_err(|error| error.to_string())?;
+    let peer = socket.peer_addr().map_err(|error| error.to_string())?;
+
+    let tls_handshake = Stream::over(socket, address.tls.as_ref(), &address.host);
+    match timeout_at(deadline, tls_handshake).await {
+        Ok(stream) => Ok((stream?, peer)),
+        // A Redis without TLS takes the first bytes of TLS for a command, and waits for its end.
+        Err(_) => Err(format!(
+            "no answer to a TLS handshake (the server may not speak TLS) within {timeout:?}"
+        )),
+    }
+}
+
+/// Looks the host up with the pod's resolver and opens a TCP connection.
+async fn connect_tcp(address: &Address) -> Result<TcpStream, String> {
+    let candidates: Vec<SocketAddr> = lookup_host((address.host.as_str(), address.port))
+        .await
+        .map_err(|error| format!("{UNRESOLVED}: {error}"))?
+        .collect();
+    TcpStream::connect(candidates.as_slice()).await.map_err(|error| error.to_string())
+}
+
+fn parse_run_id(info: &str) -> Option<String> {
     info.lines().find_map(|line| line.strip_prefix("run_id:")).map(|id| id.trim().to_owned())
 }

@@ -1,5 +1,7 @@
-//! Finds a master through Sentinels or cluster redirects, without waiting for servers that are
-//! gone. No write is sent here.
+//! Finds the master through Sentinels or cluster redirects.
+//!
+//! Several servers are asked concurrently, so that one that is gone causes no wait. Nothing here
+//! sends a write.
 
 use super::{
     connection::{Connection, Lost, UNRESOLVED, is_unavailable},
@@ -16,58 +18,60 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// The next server is asked so much later: a healthy one has answered by then, and the others have
-/// their time for a failover.
+/// The delay before the next server is asked. A healthy server has answered by then, which leaves
+/// the others their time for a failover.
 const HEAD_START: Duration = Duration::from_millis(10);
-/// The same over TLS, where each question costs a handshake.
+/// The same delay with TLS, where each attempt costs a handshake.
 const HEAD_START_OVER_TLS: Duration = Duration::from_millis(100);
-/// More redirects mean that the nodes disagree.
+/// More redirects than this mean that the cluster nodes disagree.
 const MAX_REDIRECTS: usize = 4;
 
-/// Connects to the server that the address leads to. Where Sentinels are named they are asked
-/// first, and the server that they name must call itself master.
+/// Connects to the server that the address leads to. If the address names Sentinels, they are asked
+/// first, and the server that they report must confirm that it is a master.
 pub(super) async fn connect(address: &Address, limits: Limits) -> Result<Connection, Lost> {
     match &address.route {
         None => Connection::to(address, limits).await,
-        Some(Route::Sentinels { master: name, at, login }) => {
-            let (host, port) = master(name, at, login, limits).await?;
-            let mut connection = Connection::to(&announced(address, &host, port), limits).await?;
-            is_master(&mut connection).await?;
+        Some(Route::Sentinels { master, at: sentinels, login }) => {
+            let (host, port) = find_master(master, sentinels, login, limits).await?;
+            let master_address = announced_address(address, &host, port);
+            let mut connection = Connection::to(&master_address, limits).await?;
+            ensure_master(&mut connection).await?;
             Ok(connection)
         }
-        Some(Route::Cluster { seeds, key }) => owner(key, seeds, address, limits).await,
+        Some(Route::Cluster { seeds, key }) => {
+            let connect_to_owner = |seed| follow_redirects(seed, key, limits);
+            ask_any(seeds, address, limits, connect_to_owner).await.map_err(Lost::NotSent)
+        }
     }
 }
 
-/// The first success, or all errors. The first attempt is chosen at random, because an isolated
-/// server keeps naming an old master.
+/// Starts the attempts shortly after each other. Returns the first success, or else all distinct
+/// errors as one message.
 async fn race<T>(
     mut attempts: Vec<impl Future<Output = Result<T, String>>>,
     login: &Address,
     limits: Limits,
 ) -> Result<T, String> {
-    let (all, head_start) =
-        (attempts.len(), if login.tls.is_some() { HEAD_START_OVER_TLS } else { HEAD_START });
-    attempts.rotate_left(
-        usize::try_from(RandomState::new().hash_one(all) % (all.max(1) as u64)).unwrap_or_default(),
-    );
-    let (mut running, mut delay) = (FuturesUnordered::new(), Duration::ZERO);
+    // Begin with a random server, because an isolated one keeps reporting an old master.
+    let first = random_index(attempts.len());
+    attempts.rotate_left(first);
+
+    let head_start = if login.tls.is_some() { HEAD_START_OVER_TLS } else { HEAD_START };
+    let mut running = FuturesUnordered::new();
+    let mut delay = Duration::ZERO;
     for attempt in attempts {
-        running.push(async move {
-            if !delay.is_zero() {
-                pause(delay).await;
-            }
-            attempt.await
-        });
+        running.push(start_after(delay, attempt));
         delay += head_start;
     }
-    let (mut errors, mut deadline) = (Vec::new(), Instant::now() + delay + limits.exchange());
+
+    let mut errors = Vec::new();
+    let mut deadline = Instant::now() + delay + limits.exchange();
     while let Ok(Some(result)) = timeout_at(deadline, running.next()).await {
         match result {
-            Ok(found) => return Ok(found),
+            Ok(success) => return Ok(success),
             Err(error) if errors.contains(&error) => {}
-            // Redis' own error leads the message. Waiting for dead nodes after it would lengthen
-            // the measured outage.
+            // Redis' own error goes first in the message. Waiting for dead nodes after it would
+            // lengthen the measured outage.
             Err(error) if error.starts_with("CLUSTERDOWN") => {
                 deadline = deadline.min(Instant::now() + delay + limits.connect() / 10);
                 errors.insert(0, error);
@@ -78,7 +82,21 @@ async fn race<T>(
     Err(if errors.is_empty() { "no server answered".into() } else { errors.join("; ") })
 }
 
-/// Asks these hosts until one has an answer. A headless Service stands for all its addresses.
+/// Returns a random index below `length`, or 0 if `length` is 0.
+fn random_index(length: usize) -> usize {
+    let random = RandomState::new().hash_one(length);
+    usize::try_from(random % (length.max(1) as u64)).unwrap_or_default()
+}
+
+async fn start_after<F: Future>(delay: Duration, attempt: F) -> F::Output {
+    if !delay.is_zero() {
+        pause(delay).await;
+    }
+    attempt.await
+}
+
+/// Calls `ask` for these hosts until one call succeeds. For a host name with several addresses,
+/// such as that of a headless Service, every address is a candidate.
 async fn ask_any<T, F>(
     hosts: &[(String, u16)],
     login: &Address,
@@ -88,33 +106,34 @@ async fn ask_any<T, F>(
 where
     F: Future<Output = Result<T, String>>,
 {
-    let (mut attempts, ask) = (Vec::new(), &ask);
+    let ask = &ask;
+    let mut attempts_by_host = Vec::new();
     for (host, port) in hosts {
-        attempts.push(async move {
-            let addresses = resolved(login.at(host, *port), limits)
+        attempts_by_host.push(async move {
+            let addresses = resolve(login.at(host, *port), limits)
                 .await
-                .map_err(|why| format!("{host}:{port}: {UNRESOLVED}: {why}"))?;
+                .map_err(|error| format!("{host}:{port}: {UNRESOLVED}: {error}"))?;
             let attempts: Vec<F> = addresses.into_iter().map(ask).collect();
             race(attempts, login, limits).await
         });
     }
-    race(attempts, login, limits).await
+    race(attempts_by_host, login, limits).await
 }
 
-async fn resolved(mut address: Address, limits: Limits) -> std::io::Result<Vec<Address>> {
+/// Returns one address for each IP address of the host. TLS still expects the host's name.
+async fn resolve(mut address: Address, limits: Limits) -> std::io::Result<Vec<Address>> {
     if let Some(tls) = &mut address.tls {
         tls.trust.name.get_or_insert_with(|| address.host.clone());
     }
-    let found = timeout_at(
-        Instant::now() + limits.connect(),
-        lookup_host((address.host.clone(), address.port)),
-    )
-    .await??;
-    Ok(found.map(|peer| address.at(&peer.ip().to_string(), peer.port())).collect())
+
+    let deadline = Instant::now() + limits.connect();
+    let peers = timeout_at(deadline, lookup_host((address.host.clone(), address.port))).await??;
+    Ok(peers.map(|peer| address.at(&peer.ip().to_string(), peer.port())).collect())
 }
 
-/// The login at a server that another one named. Its certificate must be for that name.
-fn announced(login: &Address, host: &str, port: u16) -> Address {
+/// Returns the login for a server that a Sentinel or a cluster node reported. The server's
+/// certificate must be valid for the reported host.
+fn announced_address(login: &Address, host: &str, port: u16) -> Address {
     let mut address = login.at(host, port);
     if let Some(tls) = &mut address.tls {
         tls.trust.name = None;
@@ -122,69 +141,66 @@ fn announced(login: &Address, host: &str, port: u16) -> Address {
     address
 }
 
-/// Host and port of the master, from the first Sentinel that knows one.
-async fn master(
+/// Returns the master's host and port, from the first Sentinel that knows them.
+async fn find_master(
     name: &str,
-    at: &[(String, u16)],
+    sentinels: &[(String, u16)],
     login: &Address,
     limits: Limits,
 ) -> Result<(String, u16), Lost> {
-    let named = ask_any(at, login, limits, |sentinel| async move {
-        named_by(&sentinel, name, limits)
-            .await
-            .map_err(|why| format!("{}:{} {why}", sentinel.host, sentinel.port))
+    let asking = ask_any(sentinels, login, limits, |sentinel| async move {
+        let master = ask_sentinel(&sentinel, name, limits).await;
+        master.map_err(|reason| format!("{}:{} {reason}", sentinel.host, sentinel.port))
     });
-    named.await.map_err(|why| Lost::NotSent(format!("no Sentinel names the master {name}: {why}")))
+    asking
+        .await
+        .map_err(|reason| Lost::NotSent(format!("no Sentinel names the master {name}: {reason}")))
 }
 
-async fn named_by(sentinel: &Address, name: &str, limits: Limits) -> Result<(String, u16), String> {
-    let answer = Connection::to(sentinel, limits)
-        .await?
-        .command(&["SENTINEL", "get-master-addr-by-name", name])
-        .await?;
-    let named = match answer.array() {
-        Some([host, port]) => host.text().zip(port.text().and_then(|port| port.parse().ok())),
-        _ => None,
-    };
-    named.ok_or_else(|| answer.to_json().to_string())
+/// Asks one Sentinel for the master's host and port.
+async fn ask_sentinel(
+    sentinel: &Address,
+    name: &str,
+    limits: Limits,
+) -> Result<(String, u16), String> {
+    let mut connection = Connection::to(sentinel, limits).await?;
+    let reply = connection.command(&["SENTINEL", "get-master-addr-by-name", name]).await?;
+    parse_host_and_port(&reply).ok_or_else(|| reply.to_json().to_string())
 }
 
-/// A Sentinel may name a server that is not yet, or no longer, a master.
-async fn is_master(connection: &mut Connection) -> Result<(), Lost> {
+fn parse_host_and_port(reply: &Value) -> Option<(String, u16)> {
+    let [host, port] = reply.array()? else { return None };
+    Some((host.text()?, port.text()?.parse().ok()?))
+}
+
+/// Fails unless the server is a master. A Sentinel may report a server that is not yet, or no
+/// longer, a master.
+async fn ensure_master(connection: &mut Connection) -> Result<(), Lost> {
     let mut reply = connection.command(&["ROLE"]).await;
     if reply.as_ref().is_ok_and(is_unavailable) {
         reply = connection.command(&["INFO", "replication"]).await;
     }
-    let seen = match reply {
-        Ok(Value::Array(role))
-            if role.first().and_then(Value::text).as_deref() == Some("master") =>
-        {
-            return Ok(());
-        }
+
+    let reason = match reply {
+        Ok(Value::Array(role)) if is_master_role(&role) => return Ok(()),
         Ok(Value::Bytes(info)) if info.text().contains("role:master") => return Ok(()),
         Ok(Value::Bytes(_)) => "it is a replica".to_owned(),
-        // A replica will answer the write with READONLY.
+        // Neither command is available. A replica will still answer the write with READONLY.
         Ok(reply) if is_unavailable(&reply) => return Ok(()),
-        other => other.map_or_else(String::from, |role| role.to_json().to_string()),
+        Ok(reply) => reply.to_json().to_string(),
+        Err(error) => String::from(error),
     };
     Err(Lost::NotSent(format!(
-        "{} is not the master that the Sentinels call it: {seen}",
+        "{} is not the master that the Sentinels call it: {reason}",
         connection.peer
     )))
 }
 
-/// A connection to the cluster node that owns the key.
-async fn owner(
-    key: &str,
-    seeds: &[(String, u16)],
-    login: &Address,
-    limits: Limits,
-) -> Result<Connection, Lost> {
-    ask_any(seeds, login, limits, |seed| follow_redirects(seed, key, limits))
-        .await
-        .map_err(Lost::NotSent)
+fn is_master_role(role_reply: &[Value]) -> bool {
+    role_reply.first().and_then(Value::text).as_deref() == Some("master")
 }
 
+/// Connects to the cluster node that owns the key, by following `MOVED` errors from `node`.
 async fn follow_redirects(
     mut node: Address,
     key: &str,
@@ -192,27 +208,35 @@ async fn follow_redirects(
 ) -> Result<Connection, String> {
     for _ in 0..=MAX_REDIRECTS {
         let mut connection = Connection::to(&node, limits).await?;
-        let error = match connection.command(&["GET", key]).await? {
-            Value::Error(error) if !error.starts_with("WRONGTYPE") && !error.starts_with("ASK") => {
-                error
-            }
-            _ => return Ok(connection),
+        let Value::Error(error) = connection.command(&["GET", key]).await? else {
+            return Ok(connection);
         };
-        let (host, port) = redirect(&error).ok_or(error)?;
+        // Only the owner of the key's slot gives these errors.
+        if error.starts_with("WRONGTYPE") || error.starts_with("ASK") {
+            return Ok(connection);
+        }
+
+        let (host, port) = parse_redirect(&error).ok_or(error)?;
         // An empty host means the host that answered.
-        node =
-            if host.is_empty() { node.at(&node.host, port) } else { announced(&node, &host, port) };
+        node = if host.is_empty() {
+            node.at(&node.host, port)
+        } else {
+            announced_address(&node, &host, port)
+        };
     }
+
     Err(format!(
         "MOVED more than {MAX_REDIRECTS} times: the nodes disagree on the owner of the slot"
     ))
 }
 
-/// Host and port in `MOVED 3999 10.0.0.1:6379`.
-fn redirect(error: &str) -> Option<(String, u16)> {
-    let error = redis::parse_redis_value(format!("-{error}\r\n").as_bytes())
+/// Returns the host and port in an error such as `MOVED 3999 10.0.0.1:6379`, or `None` if the error
+/// is not a redirect.
+fn parse_redirect(message: &str) -> Option<(String, u16)> {
+    let error = redis::parse_redis_value(format!("-{message}\r\n").as_bytes())
         .and_then(redis::Value::extract_error)
         .err()?;
-    let (host, port) = error.redirect_node()?.0.rsplit_once(':')?;
+    let (node, _slot) = error.redirect_node()?;
+    let (host, port) = node.rsplit_once(':')?;
     Some((host.to_owned(), port.parse().ok()?))
 }

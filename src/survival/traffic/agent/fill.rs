@@ -1,70 +1,106 @@
-//! Writes or counts batches of keys as fast as Redis takes them. One encoded command serves all
-//! batches.
+//! Writes or counts batches of keys as fast as Redis accepts them.
+//!
+//! A batch is one `MSET` or `EXISTS`. The command is encoded only once, and each batch patches its
+//! number into the keys.
 
 use super::{
-    connection::Lost,
+    connection::{Connection, Lost},
     discovery::connect,
     value,
     wire::{Fill, Tally, Value},
 };
 
-/// The keys in one batch.
+/// The number of keys in one batch.
 pub(crate) const BATCH: u64 = 200;
 /// The length of each value.
 pub(crate) const VALUE_BYTES: usize = 100;
-/// The number of the first batch, so that all numbers have the same length.
+/// The number of the first batch in key names. Starting here gives all numbers the same length.
 pub(crate) const FIRST_BATCH: u64 = 1_000_000;
+/// Stands for the seven digits of the batch number in the encoded command.
 const PLACEHOLDER: &[u8] = &[0xff; 7];
-/// Batches that are sent before their replies are read.
-const DEPTH: u64 = 8;
+/// The number of batches that are sent before their replies are read.
+const PIPELINE_DEPTH: u64 = 8;
 
-/// The key of one batch, given as text, and one index in it.
+/// Returns the name of a key. `batch` is the batch number as text, or a placeholder for it.
 pub(crate) fn key(prefix: &str, batch: &[u8], index: u64) -> Vec<u8> {
     [prefix.as_bytes(), b"fill:", batch, format!(":{index}").as_bytes()].concat()
 }
 
-/// Stops at the first failure. `acknowledged` counts the keys that were written or found before it.
+/// Sends the batches and stops at the first failure. In the result, `acknowledged` counts the keys
+/// that were written or found until then.
 pub(super) async fn run(fill: &Fill) -> Tally {
     let mut tally = Tally::default();
-    match batches(fill, &mut tally.acknowledged).await {
+    match send_batches(fill, &mut tally.acknowledged).await {
         Ok(()) => {}
-        Err(Lost::NotSent(why)) => drop(tally.refused.insert(why, 1)),
-        Err(Lost::Unknown(why)) => (tally.unknown, tally.first_unknown) = (1, Some(why)),
+        Err(Lost::NotSent(reason)) => {
+            tally.refused.insert(reason, 1);
+        }
+        Err(Lost::Unknown(reason)) => {
+            tally.unknown = 1;
+            tally.first_unknown = Some(reason);
+        }
     }
     tally
 }
 
-async fn batches(fill: &Fill, keys: &mut u64) -> Result<(), Lost> {
+/// Adds the keys of each answered batch to `key_count`.
+async fn send_batches(fill: &Fill, key_count: &mut u64) -> Result<(), Lost> {
     let mut connection = connect(&fill.address, fill.limits).await?;
-    let mut words = vec![Vec::from(if fill.only_count { "EXISTS" } else { "MSET" })];
-    for index in 0..BATCH {
-        words.push(key(&fill.prefix, PLACEHOLDER, index));
-        words.extend((!fill.only_count).then(|| value::value("", 1, index, VALUE_BYTES)));
-    }
-    let mut command = Vec::new();
-    connection.encode(&words, &mut command);
-    let numbers: Vec<usize> = (0..command.len())
-        .filter(|&at| command[at] == 0xff && command[at..].starts_with(PLACEHOLDER))
-        .collect();
-    let mut first = fill.batches.start;
-    while first < fill.batches.end {
-        let (round, mut packed) = (first..fill.batches.end.min(first + DEPTH), Vec::new());
-        for batch in round.clone() {
-            let number = (FIRST_BATCH + batch).to_string();
-            for &at in &numbers {
-                command[at..at + PLACEHOLDER.len()].copy_from_slice(number.as_bytes());
-            }
-            packed.extend_from_slice(&command);
+    let mut template = CommandTemplate::new(fill, &connection);
+
+    let mut start = fill.batches.start;
+    while start < fill.batches.end {
+        let end = fill.batches.end.min(start + PIPELINE_DEPTH);
+
+        let mut encoded = Vec::new();
+        for batch in start..end {
+            encoded.extend_from_slice(template.for_batch(batch));
         }
-        connection.send(&packed).await?;
-        first = round.end;
-        for _ in round {
-            *keys += match connection.reply(connection.deadline()).await? {
-                Value::Error(why) => return Err(Lost::NotSent(why)),
-                Value::Int(found) => found.unsigned_abs(),
+        connection.send(&encoded).await?;
+
+        for _ in start..end {
+            *key_count += match connection.reply(connection.deadline()).await? {
+                Value::Error(message) => return Err(Lost::NotSent(message)),
+                Value::Int(existing_keys) => existing_keys.unsigned_abs(),
                 _ => BATCH,
             };
         }
+        start = end;
     }
     Ok(())
+}
+
+/// The encoded command of one batch, which can be changed into that of any other.
+struct CommandTemplate {
+    encoded: Vec<u8>,
+    /// The position of the batch number in each key.
+    number_offsets: Vec<usize>,
+}
+
+impl CommandTemplate {
+    fn new(fill: &Fill, connection: &Connection) -> Self {
+        let mut args = vec![Vec::from(if fill.only_count { "EXISTS" } else { "MSET" })];
+        for index in 0..BATCH {
+            args.push(key(&fill.prefix, PLACEHOLDER, index));
+            if !fill.only_count {
+                args.push(value::value("", 1, index, VALUE_BYTES));
+            }
+        }
+
+        let mut encoded = Vec::new();
+        connection.encode(&args, &mut encoded);
+        let number_offsets = (0..encoded.len())
+            .filter(|&offset| encoded[offset] == 0xff && encoded[offset..].starts_with(PLACEHOLDER))
+            .collect();
+        Self { encoded, number_offsets }
+    }
+
+    /// Writes the batch's number into every key, and returns the encoded command.
+    fn for_batch(&mut self, batch: u64) -> &[u8] {
+        let number = (FIRST_BATCH + batch).to_string();
+        for &offset in &self.number_offsets {
+            self.encoded[offset..offset + PLACEHOLDER.len()].copy_from_slice(number.as_bytes());
+        }
+        &self.encoded
+    }
 }

@@ -1,5 +1,7 @@
-//! A client that asks and does not read, so that its replies stay in the server's memory until it
-//! is asked to stop.
+//! Simulates a slow client, which sends commands and never reads their replies.
+//!
+//! The replies stay in the server's output buffer, and so in its memory, until the request is
+//! stopped. A second connection watches the size of that buffer.
 
 use super::{
     connection::{Connection, Lost},
@@ -9,88 +11,103 @@ use super::{
 };
 use tokio::sync::watch;
 
-/// One reply; small against what is asked for.
-const REPLY: usize = 1 << 20;
-/// The kernels on both sides take some megabytes before the server has to keep anything.
-const MOST_BEYOND: u64 = 64 << 20;
+/// The size of one reply. It is small compared to the amounts that are requested.
+const REPLY_BYTES: usize = 1 << 20;
+/// The most that is sent beyond the requested amount. The kernels on both sides buffer some
+/// megabytes before the server has to buffer anything.
+const MAX_EXTRA_BYTES: u64 = 64 << 20;
 
-/// Holds until stopped.
+/// Makes the server buffer `wanted_bytes` of replies, and keeps them there until it is stopped.
 pub(super) async fn run(
     address: &Address,
-    bytes: u64,
+    wanted_bytes: u64,
     limits: Limits,
     sink: &Sink,
     mut stopped: watch::Receiver<bool>,
 ) -> Result<(), OutputClosed> {
-    let opened = async {
-        Ok::<_, String>((connect(address, limits).await?, connect(address, limits).await?))
+    let (mut slow_client, mut watcher) = match connect_twice(address, limits).await {
+        Ok(connections) => connections,
+        Err(error) => return sink.say(What::Failed { reason: error.into() }).await,
     };
-    let (mut deaf, mut watcher) = match opened.await {
-        Ok(pair) => pair,
-        Err(reason) => return sink.say(What::Failed { reason }).await,
-    };
-    let mut held = 0;
-    let broke = match ask(&mut deaf, &mut watcher, bytes, &mut held).await {
+
+    let mut held_bytes = 0;
+    let filled =
+        fill_output_buffer(&mut slow_client, &mut watcher, wanted_bytes, &mut held_bytes).await;
+    let broke = match filled {
         Ok(()) => None,
-        Err(Refused::ByRedis(reason)) => return sink.say(What::Failed { reason }).await,
-        Err(Refused::Broken(reason)) => Some(reason),
+        Err(HoldError::Refused(reason)) => return sink.say(What::Failed { reason }).await,
+        Err(HoldError::Disconnected(reason)) => Some(reason),
     };
-    sink.say(What::Held { bytes: held, broke }).await?;
-    // The other end is dropped only when the agent ends, which ends this too.
+    sink.say(What::Held { bytes: held_bytes, broke }).await?;
+
+    // This fails only if the sender is dropped, which happens when the whole agent exits.
     let _ = stopped.wait_for(|stopped| *stopped).await;
     Ok(())
 }
 
-enum Refused {
-    ByRedis(String),
-    Broken(String),
+enum HoldError {
+    /// Redis did not give the expected reply to a `CLIENT` command.
+    Refused(String),
+    /// A connection broke, or Redis closed it.
+    Disconnected(String),
 }
 
-impl From<Lost> for Refused {
-    fn from(lost: Lost) -> Self {
-        Self::Broken(lost.into())
+impl From<Lost> for HoldError {
+    fn from(error: Lost) -> Self {
+        Self::Disconnected(error.into())
     }
 }
 
-async fn ask(
-    deaf: &mut Connection,
+async fn connect_twice(
+    address: &Address,
+    limits: Limits,
+) -> Result<(Connection, Connection), Lost> {
+    Ok((connect(address, limits).await?, connect(address, limits).await?))
+}
+
+/// Sends commands until the server buffers `wanted_bytes` for `slow_client`. `held_bytes` has the
+/// last size that was measured, also after an error.
+async fn fill_output_buffer(
+    slow_client: &mut Connection,
     watcher: &mut Connection,
-    bytes: u64,
-    held: &mut u64,
-) -> Result<(), Refused> {
-    let id = match deaf.command(&["CLIENT", "ID"]).await? {
+    wanted_bytes: u64,
+    held_bytes: &mut u64,
+) -> Result<(), HoldError> {
+    let client_id = match slow_client.command(&["CLIENT", "ID"]).await? {
         Value::Int(id) => id.to_string(),
         other => {
-            return Err(Refused::ByRedis(format!("CLIENT ID was answered by {}", other.to_json())));
+            let reason = format!("CLIENT ID was answered by {}", other.to_json());
+            return Err(HoldError::Refused(reason));
         }
     };
-    // What is asked for comes back: no key that could be evicted, and no script, whose garbage
-    // would be memory of the server as well.
-    let mut command = Vec::new();
-    deaf.encode(&["ECHO", &"x".repeat(REPLY)], &mut command);
-    let mut asked = 0;
-    while *held < bytes && asked < bytes + MOST_BEYOND {
-        deaf.send(&command).await?;
-        asked += REPLY as u64;
-        *held = kept(watcher, &id).await?;
+
+    // `ECHO` needs no key, which could be evicted, and no script, whose garbage would also count as
+    // memory of the server.
+    let mut echo = Vec::new();
+    slow_client.encode(&["ECHO", &"x".repeat(REPLY_BYTES)], &mut echo);
+
+    let mut sent_bytes = 0;
+    while *held_bytes < wanted_bytes && sent_bytes < wanted_bytes + MAX_EXTRA_BYTES {
+        slow_client.send(&echo).await?;
+        sent_bytes += REPLY_BYTES as u64;
+        *held_bytes = output_buffer_size(watcher, &client_id).await?;
     }
     Ok(())
 }
 
-/// `omem` of the client.
-async fn kept(watcher: &mut Connection, id: &str) -> Result<u64, Refused> {
-    let list = match watcher.command(&["CLIENT", "LIST", "ID", id]).await? {
+/// Returns the client's `omem` from `CLIENT LIST`.
+async fn output_buffer_size(watcher: &mut Connection, client_id: &str) -> Result<u64, HoldError> {
+    let client_info = match watcher.command(&["CLIENT", "LIST", "ID", client_id]).await? {
         Value::Bytes(list) => list.text(),
         other => {
-            return Err(Refused::ByRedis(format!(
-                "CLIENT LIST was answered by {}",
-                other.to_json()
-            )));
+            let reason = format!("CLIENT LIST was answered by {}", other.to_json());
+            return Err(HoldError::Refused(reason));
         }
     };
-    let omem = list
+
+    let omem = client_info
         .split_whitespace()
         .find_map(|field| field.strip_prefix("omem="))
         .and_then(|omem| omem.parse().ok());
-    omem.ok_or_else(|| Refused::Broken("Redis has closed the connection".into()))
+    omem.ok_or_else(|| HoldError::Disconnected("Redis has closed the connection".into()))
 }

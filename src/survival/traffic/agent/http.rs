@@ -1,9 +1,11 @@
-//! HTTP requests of steps to servers in the cluster: one per connection, without TLS or redirects.
+//! Sends the HTTP requests of steps to servers in the cluster.
+//!
+//! Each request has its own connection. TLS and redirects are not supported.
 
 use super::wire::{Bytes, HttpCall, What};
 use anyhow::{Context as _, anyhow, ensure};
 use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::{Request, Uri, client::conn::http1, header};
+use hyper::{Request, Response, Uri, body::Incoming, client::conn::http1, header};
 use hyper_util::rt::TokioIo;
 use std::time::Duration;
 use tokio::{
@@ -12,90 +14,108 @@ use tokio::{
     time::timeout,
 };
 
-/// A longer answer is refused rather than kept in memory.
-const LONGEST: usize = 16 * 1024 * 1024;
+/// A longer response body is an error, so that it is not kept in memory.
+const MAX_BODY_BYTES: usize = 16 * 1024 * 1024;
+const DEFAULT_PORT: u16 = 80;
 
+/// Part of the error "not connected", by which the driver knows that a request was not sent.
 pub(super) const CONNECTED: &str = "connected";
 
-type Body = Full<hyper::body::Bytes>;
+type RequestBody = Full<hyper::body::Bytes>;
 
-/// Makes the call. An error becomes a `failed` record.
+/// Sends the request. Returns an `http` record, or a `failed` record for an error.
 pub(super) async fn call(call: HttpCall) -> What {
-    let answer = async {
-        let (address, request) = request(&call)?;
-        let stream = within(call.limits.connect(), CONNECTED, async {
-            Ok(TcpStream::connect(address).await?)
-        })
-        .await?;
-        within(call.limits.answer(), "answered", exchange(stream, request)).await
-    };
-    answer.await.unwrap_or_else(|error| What::Failed {
-        reason: format!("{} {}: {error:#}", call.method, call.url),
-    })
+    match connect_and_exchange(&call).await {
+        Ok(record) => record,
+        Err(error) => What::Failed { reason: format!("{} {}: {error:#}", call.method, call.url) },
+    }
 }
 
-/// The server's address and the request.
-fn request(call: &HttpCall) -> anyhow::Result<(String, Request<Body>)> {
-    // Features hold URLs as people type them, such as a query with JSON.
-    let escaped = [' ', '"', '<', '>', '`'].iter().fold(call.url.clone(), |url, sign| {
-        url.replace(*sign, &format!("%{:02X}", u32::from(*sign)))
-    });
-    let url: Uri = escaped.parse()?;
+async fn connect_and_exchange(call: &HttpCall) -> anyhow::Result<What> {
+    let (address, request) = build_request(call)?;
+
+    let connecting = async { anyhow::Ok(TcpStream::connect(address).await?) };
+    let stream = within(call.limits.connect(), CONNECTED, connecting).await?;
+
+    within(call.limits.answer(), "answered", exchange(stream, request)).await
+}
+
+/// Returns the server's `host:port` and the request to send there.
+fn build_request(call: &HttpCall) -> anyhow::Result<(String, Request<RequestBody>)> {
+    let url: Uri = escape_url(&call.url).parse()?;
     ensure!(url.scheme_str() == Some("http"), "only http:// is supported");
     let authority = url.authority().context("the URL has no host")?;
-    let mut request = Request::builder()
+    let address = format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(DEFAULT_PORT));
+
+    let mut builder = Request::builder()
         .method(call.method.as_str())
-        .uri(url.path_and_query().map_or("/", |path| path.as_str()));
-    request = request
+        .uri(url.path_and_query().map_or("/", |path| path.as_str()))
         .header(header::CONNECTION, "close")
         .header(header::CONTENT_LENGTH, call.body.0.len());
-    if !call.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("host")) {
-        request = request.header(header::HOST, authority.as_str());
+    let has_host_header = call.headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("host"));
+    if !has_host_header {
+        builder = builder.header(header::HOST, authority.as_str());
     }
-    let request =
-        call.headers.iter().fold(request, |request, (name, value)| request.header(name, value));
-    Ok((
-        format!("{}:{}", authority.host(), authority.port_u16().unwrap_or(80)),
-        request.body(call.body.0.clone().into())?,
-    ))
+    for (name, value) in &call.headers {
+        builder = builder.header(name, value);
+    }
+
+    Ok((address, builder.body(call.body.0.clone().into())?))
 }
 
+/// Percent-encodes characters that a URI must not contain. Feature files have URLs as people type
+/// them, for example with JSON in the query.
+fn escape_url(url: &str) -> String {
+    let mut escaped = url.to_owned();
+    for character in [' ', '"', '<', '>', '`'] {
+        escaped = escaped.replace(character, &format!("%{:02X}", u32::from(character)));
+    }
+    escaped
+}
+
+/// Sends the request on the stream and reads the whole response.
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<Body>,
+    request: Request<RequestBody>,
 ) -> anyhow::Result<What> {
-    // Some small servers compare header names by case.
+    // Some small servers treat header names as case-sensitive.
     let (mut sender, connection) =
         http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;
-    // The connection ends when the sender is dropped, and its errors reach the response too.
-    let answer = async move {
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, LONGEST)
-            .collect()
-            .await
-            .map_err(anyhow::Error::from_boxed)?
-            .to_bytes();
-        let headers = head.headers.iter().map(|(name, value)| {
-            (name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned())
-        });
-        Ok(What::Http {
-            status: head.status.as_u16(),
-            headers: headers.collect(),
-            body: Bytes(body.into()),
-        })
+
+    let requesting = async move {
+        let response = sender.send_request(request).await?;
+        read_response(response).await
     };
-    tokio::join!(answer, connection).0
+    // The connection ends when the sender is dropped, and its errors reach the response too.
+    let (record, _) = tokio::join!(requesting, connection);
+    record
 }
 
+async fn read_response(response: Response<Incoming>) -> anyhow::Result<What> {
+    let (head, body) = response.into_parts();
+    let body = Limited::new(body, MAX_BODY_BYTES)
+        .collect()
+        .await
+        .map_err(anyhow::Error::from_boxed)?
+        .to_bytes();
+
+    let mut headers = Vec::new();
+    for (name, value) in &head.headers {
+        headers.push((name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()));
+    }
+    Ok(What::Http { status: head.status.as_u16(), headers, body: Bytes(body.into()) })
+}
+
+/// Runs `work` with a timeout. Every error begins with "not" and `goal`, as in "not answered".
 async fn within<T>(
     limit: Duration,
-    what: &str,
+    goal: &str,
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
     timeout(limit, work)
         .await
-        .map_err(|_| anyhow!("not {what} within {limit:?}"))?
-        .with_context(|| format!("not {what}"))
+        .map_err(|_| anyhow!("not {goal} within {limit:?}"))?
+        .with_context(|| format!("not {goal}"))
 }
 
 #[cfg(test)]
@@ -123,7 +143,7 @@ mod tests {
     #[test]
     fn a_url_may_have_signs_that_need_escapes() {
         let (url, limits) = (r#"http://shop/find?q={"a": 1}"#.into(), Default::default());
-        let (address, request) = request(&HttpCall {
+        let (address, request) = build_request(&HttpCall {
             method: "GET".into(),
             url,
             headers: Vec::new(),
@@ -161,7 +181,7 @@ mod tests {
     ) {
         match answered_with(answer, closes).await {
             Ok(What::Http { status: got, body: Bytes(bytes), .. }) => {
-                assert_eq!((got, bytes), (status, body.as_bytes().to_vec()))
+                assert_eq!((got, bytes), (status, body.as_bytes().to_vec()));
             }
             other => panic!("{other:?}"),
         }

@@ -1,8 +1,12 @@
 //! The program that runs inside a client pod: JSON lines in, JSON lines out, Redis and HTTP on the
 //! other side.
 //!
-//! It knows nothing of the rest of the crate but how to wait, so that it can be built as a small
-//! static program of its own.
+//! The harness, called the driver here, writes requests to the agent's standard input. The agent
+//! runs each request in its own task and answers with records on standard output. The `wire` module
+//! defines both.
+//!
+//! The agent uses little more of the crate than its helpers for waiting, so that it can be built as
+//! a small static program of its own.
 
 mod ask;
 mod connection;
@@ -23,8 +27,8 @@ pub(crate) mod wire;
 mod writer;
 
 use ask::Sessions;
-use connection::Lost;
 pub(super) use connection::connect_failed;
+use connection::{Connection, Lost};
 pub(crate) use connection::{is_unresolved, was_not_sent};
 use discovery::connect;
 pub use observe::NOBODYS;
@@ -43,7 +47,10 @@ use tokio::{
 };
 use wire::{Address, Answer, Bytes, Limits, Op, PROTOCOL, Reply, Request, Value, What};
 
-/// Whether the program was started as the agent: with the one argument `__agent`.
+/// The maximum number of requests that are read but not yet started.
+const REQUEST_BACKLOG: usize = 16;
+
+/// Whether the program was started as the agent, with `__agent` as its only argument.
 #[must_use]
 pub fn is_called() -> bool {
     let mut arguments = std::env::args_os().skip(1);
@@ -53,7 +60,7 @@ pub fn is_called() -> bool {
 /// Runs the agent until its standard input ends.
 #[must_use]
 pub fn main() -> ExitCode {
-    // One thread: an exchange then never waits for another core to wake up.
+    // With a single thread, a command never waits for another core to wake up.
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
@@ -61,11 +68,13 @@ pub fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let (output, printer) = output::start();
-    runtime.block_on(serve(requests(), output));
-    // A look-up that hangs in the resolver must not keep the agent alive.
+
+    let (output, output_thread) = output::start();
+    runtime.block_on(serve(read_requests(), output));
+    // A DNS lookup that hangs must not keep the agent alive.
     runtime.shutdown_background();
-    match printer.join() {
+
+    match output_thread.join() {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(error)) if error.kind() == std::io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Ok(Err(error)) => {
@@ -76,18 +85,12 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// Reads standard input in a thread of its own, line by line.
-fn requests() -> mpsc::Receiver<Result<Request, String>> {
-    let (sender, receiver) = mpsc::channel(16);
+/// Starts a thread that parses each line of standard input as a request.
+fn read_requests() -> mpsc::Receiver<Result<Request, String>> {
+    let (sender, receiver) = mpsc::channel(REQUEST_BACKLOG);
     std::thread::spawn(move || {
         for line in std::io::stdin().lock().lines() {
-            let request = match line {
-                Ok(line) => {
-                    serde_json::from_str(&line).map_err(|error| format!("not a request: {error}"))
-                }
-                Err(error) => Err(format!("cannot read requests: {error}")),
-            };
-            if sender.blocking_send(request).is_err() {
+            if sender.blocking_send(parse_request(line)).is_err() {
                 return;
             }
         }
@@ -95,76 +98,98 @@ fn requests() -> mpsc::Receiver<Result<Request, String>> {
     receiver
 }
 
+fn parse_request(line: std::io::Result<String>) -> Result<Request, String> {
+    let line = line.map_err(|error| format!("cannot read requests: {error}"))?;
+    serde_json::from_str(&line).map_err(|error| format!("not a request: {error}"))
+}
+
+/// Runs each request in its own task, until the input ends or the output is closed.
 async fn serve(mut requests: mpsc::Receiver<Result<Request, String>>, output: Sink) {
-    let clock = Clock::start();
-    let (mut tasks, relays) = (JoinSet::new(), Relays::default());
-    let sessions = Sessions::default();
-    let mut stops: HashMap<u64, watch::Sender<bool>> = HashMap::new();
-    let hello = What::Hello { protocol: PROTOCOL, wall_unix_ns: clock.wall_unix_ns };
+    let state = AgentState {
+        clock: Clock::start(),
+        relays: Relays::default(),
+        sessions: Sessions::default(),
+    };
+    let mut tasks = JoinSet::new();
+    let mut stop_signals: HashMap<u64, watch::Sender<bool>> = HashMap::new();
+
+    let hello = What::Hello { protocol: PROTOCOL, wall_unix_ns: state.clock.wall_unix_ns };
     if output.say(hello).await.is_err() {
         return;
     }
+
     loop {
-        let request = tokio::select! {
-            request = requests.recv() => request,
+        let received = tokio::select! {
+            received = requests.recv() => received,
             Some(_) = tasks.join_next(), if !tasks.is_empty() => continue,
             () = output.closed() => None,
         };
-        match request {
-            None => break,
+        let request = match received {
+            Some(Ok(request)) => request,
             Some(Err(reason)) => {
                 if output.say(What::Failed { reason }).await.is_err() {
                     break;
                 }
+                continue;
             }
-            Some(Ok(Request { id, op })) => {
-                let (stop, stopped) = watch::channel(false);
-                if let Op::Stop { of } = &op
-                    && let Some(stop) = stops.remove(of)
-                {
-                    stop.send_replace(true);
-                }
-                if matches!(
-                    op,
-                    Op::Write(_) | Op::Hold { .. } | Op::Observe { .. } | Op::Relay { .. }
-                ) {
-                    stops.insert(id, stop);
-                }
-                let (sink, relays) = (output.of(id), relays.clone());
-                let sessions = sessions.clone();
-                tasks.spawn(async move {
-                    // The only error is that nobody listens any more; then the whole agent ends.
-                    let _ =
-                        answer(Request { id, op }, &sink, clock, stopped, &relays, &sessions).await;
-                });
-            }
+            None => break,
+        };
+
+        if let Op::Stop { of: target_id } = &request.op
+            && let Some(stop_signal) = stop_signals.remove(target_id)
+        {
+            stop_signal.send_replace(true);
         }
+        let (stop_signal, stopped) = watch::channel(false);
+        if can_be_stopped(&request.op) {
+            stop_signals.insert(request.id, stop_signal);
+        }
+
+        let sink = output.of(request.id);
+        let state = state.clone();
+        tasks.spawn(async move {
+            // This fails only if the output is closed, and then the whole agent exits.
+            let _ = run_request(request, &state, &sink, stopped).await;
+        });
     }
+
     tasks.shutdown().await;
 }
 
-async fn answer(
-    request: Request,
-    sink: &Sink,
+/// The state that all requests share.
+#[derive(Clone)]
+struct AgentState {
     clock: Clock,
+    relays: Relays,
+    sessions: Sessions,
+}
+
+fn can_be_stopped(op: &Op) -> bool {
+    matches!(op, Op::Write(_) | Op::Hold { .. } | Op::Observe { .. } | Op::Relay { .. })
+}
+
+/// Runs one request and sends its records, the last of which is `done`.
+async fn run_request(
+    request: Request,
+    state: &AgentState,
+    sink: &Sink,
     stopped: watch::Receiver<bool>,
-    relays: &Relays,
-    sessions: &Sessions,
 ) -> Result<(), OutputClosed> {
     match request.op {
         Op::Commands { address, commands, limits } => {
-            for reply in replies(&address, &commands, limits).await {
+            for reply in run_commands(&address, &commands, limits).await {
                 sink.say(What::Reply(reply)).await?;
             }
         }
         Op::Ask { address, question } => {
-            for outcome in sessions.ask(&address, &question).await {
+            for outcome in state.sessions.ask(&address, &question).await {
                 sink.say(What::Outcome { outcome }).await?;
             }
         }
         Op::Pipeline(pipeline) => sink.say(What::Tally(pipeline::run(pipeline).await)).await?,
         Op::Fill(fill) => sink.say(What::Tally(fill::run(&fill).await)).await?,
-        Op::Write(plan) => writer::run(plan, sink, clock, stopped).await?,
+        Op::Write(plan) => writer::run(plan, sink, state.clock, stopped).await?,
+        // `serve` has already sent the stop signal.
         Op::Stop { .. } => {}
         Op::ReadBack { address, databases, limits } => {
             read_back::run(address, databases, limits, sink).await?;
@@ -173,93 +198,113 @@ async fn answer(
             hold::run(&address, bytes, limits, sink, stopped).await?;
         }
         Op::Observe { servers, every_ms, limits } => {
-            observe::run(servers, every_ms, limits, sink, clock, stopped).await?;
+            observe::run(servers, every_ms, limits, sink, state.clock, stopped).await?;
         }
         Op::Http(call) => sink.say(http::call(call).await).await?,
         Op::Relay { address, limits } => {
-            relays.run(request.id, address, limits, sink, stopped).await?;
+            state.relays.run(request.id, address, limits, sink, stopped).await?;
         }
         Op::Send { relay, bytes } => {
-            if let Err(reason) = relays.send(relay, &bytes.0).await {
+            if let Err(reason) = state.relays.send(relay, &bytes.0).await {
                 sink.say(What::Failed { reason }).await?;
             }
         }
     }
+
     sink.say(What::Done).await
 }
 
-/// Waits for tasks side by side; that one of them panicked is reported, and the others go on.
+/// Waits for all tasks. If one panics, this sends a `failed` record and the others keep running.
 async fn ended(
     mut tasks: JoinSet<Result<(), OutputClosed>>,
-    who: &str,
+    task_name: &str,
     sink: &Sink,
 ) -> Result<(), OutputClosed> {
     let mut result = Ok(());
-    while let Some(ended) = tasks.join_next().await {
-        result = result.and(match ended {
-            Ok(ended) => ended,
+    while let Some(joined) = tasks.join_next().await {
+        let task_result = match joined {
+            Ok(task_result) => task_result,
             Err(panic) => {
-                sink.say(What::Failed { reason: format!("{who} ended before its time: {panic}") })
-                    .await
+                let reason = format!("{task_name} ended before its time: {panic}");
+                sink.say(What::Failed { reason }).await
             }
-        });
+        };
+        result = result.and(task_result);
     }
     result
 }
 
-/// Pipelines commands on a new connection. If it breaks, the replies that came before are kept.
-async fn replies(address: &Address, commands: &[Vec<Bytes>], limits: Limits) -> Vec<Reply> {
-    let (mut answers, mut run_id) = (Vec::new(), None);
-    let exchange = async {
-        let mut connection = connect(address, limits).await?;
-        run_id = connection.run_id.take();
-        let mut packed = Vec::new();
-        for command in commands {
-            let args: Vec<&[u8]> = command.iter().map(|arg| arg.0.as_slice()).collect();
-            connection.encode(&args, &mut packed);
+/// Pipelines commands on a new connection, and returns one reply for each. If the connection
+/// breaks, the replies received so far are kept and the other commands get the error.
+async fn run_commands(address: &Address, commands: &[Vec<Bytes>], limits: Limits) -> Vec<Reply> {
+    let mut connection = match connect(address, limits).await {
+        Ok(connection) => connection,
+        Err(error) => {
+            let reply = Reply { answer: answer_of(Err(error)), run_id: None };
+            return vec![reply; commands.len()];
         }
-        connection.send(&packed).await?;
-        let deadline = connection.deadline();
-        while answers.len() < commands.len() {
-            answers.push(answer_of(Ok(connection.reply(deadline).await?)));
-        }
-        Ok(())
     };
-    if let Err(lost) = exchange.await {
-        answers.resize(commands.len(), answer_of(Err(lost)));
+
+    let mut answers = Vec::new();
+    if let Err(error) = collect_answers(&mut connection, commands, &mut answers).await {
+        answers.resize(commands.len(), answer_of(Err(error)));
     }
-    answers.into_iter().map(|answer| Reply { answer, run_id: run_id.clone() }).collect()
+    answers.into_iter().map(|answer| Reply { answer, run_id: connection.run_id.clone() }).collect()
 }
 
-/// What became of a command, by what came back.
+/// Sends all commands at once, and appends each reply to `answers` as it arrives.
+async fn collect_answers(
+    connection: &mut Connection,
+    commands: &[Vec<Bytes>],
+    answers: &mut Vec<Answer>,
+) -> Result<(), Lost> {
+    let mut encoded = Vec::new();
+    for command in commands {
+        let args: Vec<&[u8]> = command.iter().map(|arg| arg.0.as_slice()).collect();
+        connection.encode(&args, &mut encoded);
+    }
+    connection.send(&encoded).await?;
+
+    let deadline = connection.deadline();
+    while answers.len() < commands.len() {
+        let reply = connection.reply(deadline).await?;
+        answers.push(answer_of(Ok(reply)));
+    }
+    Ok(())
+}
+
+/// Classifies the result of a command as answered, refused or unknown.
 fn answer_of(reply: Result<Value, Lost>) -> Answer {
     match reply {
-        Ok(Value::Error(text)) => Answer::Refused(text),
+        Ok(Value::Error(message)) => Answer::Refused(message),
         Ok(value) => Answer::Value(value),
-        Err(Lost::NotSent(why)) => Answer::Refused(why),
-        Err(Lost::Unknown(why)) => Answer::Unknown(why),
+        Err(Lost::NotSent(reason)) => Answer::Refused(reason),
+        Err(Lost::Unknown(reason)) => Answer::Unknown(reason),
     }
 }
 
-/// The agent's one clock: monotonic, with the wall clock's time of its zero.
+/// The monotonic clock for all timestamps of the agent.
 #[derive(Clone, Copy)]
 struct Clock {
     zero: Instant,
+    /// The wall-clock time at `zero`.
     wall_unix_ns: u64,
 }
 
 impl Clock {
     fn start() -> Self {
-        let wall = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        Self { zero: Instant::now(), wall_unix_ns: nanoseconds(wall) }
+        let since_epoch =
+            SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        Self { zero: Instant::now(), wall_unix_ns: nanoseconds(since_epoch) }
     }
 
+    /// Returns the nanoseconds since the clock was started.
     fn now(self) -> u64 {
         nanoseconds(self.zero.elapsed())
     }
 }
 
-/// Enough for five centuries.
+/// Converts a duration to nanoseconds. A `u64` is enough for five centuries.
 fn nanoseconds(duration: std::time::Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }

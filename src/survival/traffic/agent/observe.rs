@@ -1,5 +1,8 @@
-//! Looks at servers side by side, each on a connection of its own, and reports each period in which
-//! one stood alike. Sentinels are listened to as well.
+//! Polls Redis servers and Sentinels, and reports each period in which a server's state did not
+//! change.
+//!
+//! Each server is polled by its own task on its own connection. For a Sentinel, a second task
+//! reports the events that it publishes.
 
 use super::{
     Clock,
@@ -16,14 +19,15 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-/// A key that nobody has: to delete it is a write, refused where writes are, that changes nothing.
+/// A key that never exists. Deleting it changes nothing, but a server that refuses writes refuses
+/// that too.
 pub const NOBODYS: &str = "redis-conformance:nobody-has-this-key";
 
-/// How soon a Sentinel that is gone is looked for again, at the earliest.
-const AGAIN: Duration = Duration::from_millis(100);
+/// The minimum time between two attempts to subscribe to a Sentinel.
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(100);
 const SUBSCRIBE: &str = "PSUBSCRIBE";
 
-/// Returns when it is stopped and every record has been said.
+/// Observes the servers. Returns when it is stopped and has sent every record.
 pub(super) async fn run(
     servers: Vec<Server>,
     every_ms: u64,
@@ -32,153 +36,169 @@ pub(super) async fn run(
     clock: Clock,
     stopped: watch::Receiver<bool>,
 ) -> Result<(), OutputClosed> {
-    let mut looking = JoinSet::new();
-    for (number, server) in servers.into_iter().enumerate() {
-        let look = || Look {
-            number,
-            server: server.clone(),
-            limits,
-            connection: None,
-            sink: sink.clone(),
-            clock,
-        };
-        if server.sentinel_of.is_some() {
-            looking.spawn(look().listen(stopped.clone()));
+    let poll_interval = Duration::from_millis(every_ms.max(1));
+
+    let mut tasks = JoinSet::new();
+    for (index, server) in servers.into_iter().enumerate() {
+        let observer = ServerObserver { index, server, limits, sink: sink.clone(), clock };
+        if observer.server.sentinel_of.is_some() {
+            tasks.spawn(observer.clone().listen_until_stopped(stopped.clone()));
         }
-        looking.spawn(look().until(stopped.clone(), Duration::from_millis(every_ms.max(1))));
+        tasks.spawn(observer.poll_until_stopped(stopped.clone(), poll_interval));
     }
-    ended(looking, "an observer", sink).await
+
+    ended(tasks, "an observer", sink).await
 }
 
-struct Look {
-    number: usize,
+#[derive(Clone)]
+struct ServerObserver {
+    /// The server's index in the request.
+    index: usize,
     server: Server,
     limits: Limits,
-    connection: Option<Connection>,
     sink: Sink,
     clock: Clock,
 }
 
-impl Look {
-    async fn until(
-        mut self,
+impl ServerObserver {
+    /// Polls the server. Reports a period when the state changes, and the last one when stopped.
+    async fn poll_until_stopped(
+        self,
         mut stopped: watch::Receiver<bool>,
-        every: Duration,
+        poll_interval: Duration,
     ) -> Result<(), OutputClosed> {
-        let mut turns = interval(every);
-        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut known: Option<Observed> = None;
+        let mut ticks = interval(poll_interval);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut idle_connection = None;
+        let mut current_period: Option<Observed> = None;
+
         while !*stopped.borrow() {
             tokio::select! {
-                _ = turns.tick() => {}
+                _ = ticks.tick() => {}
                 _ = stopped.changed() => break,
             }
-            let asked = self.clock.now();
-            // A server that is frozen or gone would hold up the end.
-            let standing = tokio::select! {
-                standing = self.standing() => standing.unwrap_or(Standing::Silent),
+
+            let asked_ns = self.clock.now();
+            // Stopping must not wait for a server that is frozen or gone.
+            let state = tokio::select! {
+                state = self.query_state(&mut idle_connection) => state.unwrap_or(Standing::Silent),
                 _ = stopped.changed() => {
-                    // It has not answered until now either.
-                    if let Some(silent) = known.as_mut().filter(|known| known.standing == Standing::Silent) {
-                        silent.until_ns = self.clock.now();
+                    // A silent server has not answered this poll either.
+                    if let Some(period) = &mut current_period
+                        && period.standing == Standing::Silent
+                    {
+                        period.until_ns = self.clock.now();
                     }
                     break;
                 }
             };
-            let answered = self.clock.now();
-            match &mut known {
-                Some(known) if known.standing == standing => known.until_ns = asked,
-                known => {
-                    let new = Observed {
-                        server: self.number,
-                        standing,
-                        from_ns: answered,
-                        until_ns: answered,
-                    };
-                    if let Some(old) = known.replace(new) {
-                        self.sink.say(What::Observed(old)).await?;
-                    }
-                }
+            let answered_ns = self.clock.now();
+
+            if let Some(period) = &mut current_period
+                && period.standing == state
+            {
+                period.until_ns = asked_ns;
+                continue;
+            }
+
+            let new_period = Observed {
+                server: self.index,
+                standing: state,
+                from_ns: answered_ns,
+                until_ns: answered_ns,
+            };
+            if let Some(finished_period) = current_period.replace(new_period) {
+                self.sink.say(What::Observed(finished_period)).await?;
             }
         }
-        match known {
-            Some(last) => self.sink.say(What::Observed(last)).await,
+
+        match current_period {
+            Some(last_period) => self.sink.say(What::Observed(last_period)).await,
             None => Ok(()),
         }
     }
 
-    /// Hears what a Sentinel publishes of its own accord, on a connection that does nothing else,
-    /// until it is stopped. A Sentinel that is gone is looked for repeatedly; what it says
-    /// meanwhile is not heard.
-    async fn listen(self, mut stopped: watch::Receiver<bool>) -> Result<(), OutputClosed> {
-        let Self { number, server, limits, sink, clock, .. } = self;
-        let mut turns = interval(AGAIN);
-        turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let listening = async {
-            loop {
-                turns.tick().await;
-                let Some(mut connection) = connect(&server, limits).await else { continue };
-                let say = |channel, message| {
-                    sink.say(What::Published {
-                        server: number,
-                        channel,
-                        message,
-                        at_ns: clock.now(),
-                    })
-                };
-                match connection.command(&[SUBSCRIBE, "*"]).await {
-                    Ok(Value::Array(_)) => {
-                        while let Some((channel, message)) = next(&mut connection).await {
-                            say(channel, message).await?;
-                        }
-                    }
-                    // It would refuse that again; this one record says why there is nothing more.
-                    Ok(refusal) => return say(SUBSCRIBE.to_owned(), format!("{refusal:?}")).await,
-                    Err(_) => {}
-                }
-            }
+    /// Asks the server for its state. Returns `None` if it gives no complete answer. The connection
+    /// is put back into `idle_connection` only if it did.
+    async fn query_state(&self, idle_connection: &mut Option<Connection>) -> Option<Standing> {
+        let mut connection = match idle_connection.take() {
+            Some(connection) => connection,
+            None => connect(&self.server, self.limits).await?,
         };
+
+        let state = match &self.server.sentinel_of {
+            Some(master) => query_sentinel(&mut connection, master).await?,
+            None => query_redis(&mut connection).await?,
+        };
+        *idle_connection = Some(connection);
+        Some(state)
+    }
+
+    async fn listen_until_stopped(
+        self,
+        mut stopped: watch::Receiver<bool>,
+    ) -> Result<(), OutputClosed> {
         tokio::select! {
-            ended = listening => ended,
+            result = self.listen() => result,
             _ = stopped.wait_for(|stopped| *stopped) => Ok(()),
         }
     }
 
-    /// Nothing where it is silent; a connection that gave no whole answer is not used again.
-    async fn standing(&mut self) -> Option<Standing> {
-        let mut connection = match self.connection.take() {
-            Some(connection) => connection,
-            None => connect(&self.server, self.limits).await?,
-        };
-        let standing = match &self.server.sentinel_of {
-            Some(master) => sentinel(&mut connection, master).await?,
-            None => redis(&mut connection).await?,
-        };
-        self.connection = Some(connection);
-        Some(standing)
+    /// Reports the events that a Sentinel publishes, on a connection that is used for nothing else.
+    /// If the Sentinel is gone, this keeps reconnecting. Events published in between are missed.
+    async fn listen(&self) -> Result<(), OutputClosed> {
+        let mut ticks = interval(RECONNECT_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+        loop {
+            ticks.tick().await;
+            let Some(mut connection) = connect(&self.server, self.limits).await else { continue };
+
+            match connection.command(&[SUBSCRIBE, "*"]).await {
+                Ok(Value::Array(_)) => {
+                    while let Some((channel, message)) = next_event(&mut connection).await {
+                        self.report_event(channel, message).await?;
+                    }
+                }
+                // The Sentinel would refuse again. This record explains why no events follow.
+                Ok(refusal) => {
+                    let message = format!("{refusal:?}");
+                    return self.report_event(SUBSCRIBE.to_owned(), message).await;
+                }
+                Err(_) => {}
+            }
+        }
+    }
+
+    async fn report_event(&self, channel: String, message: String) -> Result<(), OutputClosed> {
+        let at_ns = self.clock.now();
+        self.sink.say(What::Published { server: self.index, channel, message, at_ns }).await
     }
 }
 
-/// By its address, or by its name: a pod that was recreated has another address.
+/// Connects by address and by host name at once, and takes the first connection that opens. The
+/// name is needed because a recreated pod has a new address.
 async fn connect(server: &Server, limits: Limits) -> Option<Connection> {
     let address = &server.address;
     let Some(host) = server.name.clone() else {
         return discovery::connect(address, limits).await.ok();
     };
-    let anew = Address { host, ..address.clone() };
-    let (known, anew) = (discovery::connect(address, limits), discovery::connect(&anew, limits));
-    select_ok([known.boxed(), anew.boxed()]).await.ok().map(|(connection, _)| connection)
+
+    let named_address = Address { host, ..address.clone() };
+    let by_address = discovery::connect(address, limits).boxed();
+    let by_name = discovery::connect(&named_address, limits).boxed();
+    select_ok([by_address, by_name]).await.ok().map(|(connection, _)| connection)
 }
 
-/// The next channel and message; nothing once the connection is of no use.
-async fn next(connection: &mut Connection) -> Option<(String, String)> {
+/// Returns the channel and message of the next event, or `None` if the connection is unusable.
+async fn next_event(connection: &mut Connection) -> Option<(String, String)> {
     loop {
-        let said = match connection.reply(connection.deadline()).await {
-            Ok(said) => said,
-            // Silence is what a healthy Sentinel keeps, and a dead connection, too.
+        let reply = match connection.reply(connection.deadline()).await {
+            Ok(reply) => reply,
+            // A healthy Sentinel is as silent as a dead connection. PING distinguishes the two.
             Err(_) => connection.command(&["PING"]).await.ok()?,
         };
-        if let Some([kind, _, channel, message]) = said.array()
+        if let Some([kind, _pattern, channel, message]) = reply.array()
             && kind.text().as_deref() == Some("pmessage")
         {
             return Some((channel.text()?, message.text()?));
@@ -186,28 +206,30 @@ async fn next(connection: &mut Connection) -> Option<(String, String)> {
     }
 }
 
-async fn sentinel(connection: &mut Connection, master: &str) -> Option<Standing> {
-    let address =
-        connection.command(&["SENTINEL", "get-master-addr-by-name", master]).await.ok()?;
-    let names = match address.array() {
+/// Asks a Sentinel for the address of the master with this name.
+async fn query_sentinel(connection: &mut Connection, master: &str) -> Option<Standing> {
+    let reply = connection.command(&["SENTINEL", "get-master-addr-by-name", master]).await.ok()?;
+    let master_address = match reply.array() {
         Some([host, port]) => format!("{}:{}", host.text()?, port.text()?),
         _ => "nobody".into(),
     };
-    Some(Standing::Sentinel { names })
+    Some(Standing::Sentinel { names: master_address })
 }
 
-async fn redis(connection: &mut Connection) -> Option<Standing> {
-    let answers = connection.all(&[vec!["ROLE"], vec!["UNLINK", NOBODYS]]).await.ok()?;
-    let [role, write] = answers.as_slice() else { return None };
-    let role = role.array()?;
-    match (role.first()?.text()?.as_str(), role) {
-        ("master", _) => Some(match write {
-            Value::Error(refuses) => Standing::Master { refuses: refuses.clone() },
-            _ => Standing::Writable,
-        }),
-        ("slave", [_, host, port, state, ..]) => Some(Standing::Replica {
+/// Asks a Redis server for its role, and tests whether it accepts writes.
+async fn query_redis(connection: &mut Connection) -> Option<Standing> {
+    let replies = connection.all(&[vec!["ROLE"], vec!["UNLINK", NOBODYS]]).await.ok()?;
+    let [role_reply, write_reply] = replies.as_slice() else { return None };
+    let (role, details) = role_reply.array()?.split_first()?;
+
+    match (role.text()?.as_str(), details) {
+        ("master", _) => match write_reply {
+            Value::Error(message) => Some(Standing::Master { refuses: message.clone() }),
+            _ => Some(Standing::Writable),
+        },
+        ("slave", [host, port, link_state, ..]) => Some(Standing::Replica {
             of: format!("{}:{}", host.text()?, port.int()?),
-            linked: state.text()? == "connected",
+            linked: link_state.text()? == "connected",
         }),
         _ => None,
     }

@@ -1,5 +1,6 @@
-//! Writes records to standard output from a thread of its own, in order, and at once when nothing
-//! else waits.
+//! Writes records to standard output, in order, from a dedicated thread.
+//!
+//! The output is buffered, and flushed whenever no further record is waiting.
 
 use super::wire::{Record, What};
 use std::{
@@ -8,33 +9,35 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-/// So many records may wait for a driver that does not read; then writers wait too, and memory
-/// stays bounded.
+/// The maximum number of records that wait for a driver that is not reading. Beyond that, senders
+/// wait too, so that memory stays bounded.
 const BACKLOG: usize = 65_536;
+const BUFFER_BYTES: usize = 64 * 1024;
 
-/// The driver has closed its end.
+/// The driver has closed its end of the output.
 pub(super) struct OutputClosed;
 
-/// Where the records of one request go.
+/// Sends the records of one request, each with that request's id.
 #[derive(Clone)]
 pub(super) struct Sink {
     id: u64,
     records: mpsc::Sender<Record>,
 }
 
-/// Starts the thread; it ends when every sender is gone, or with the first error. The sink is for
-/// records that answer no request.
+/// Starts the output thread, which ends when every sink is dropped or at the first error. The
+/// returned sink is for records that answer no request.
 pub(super) fn start() -> (Sink, JoinHandle<io::Result<()>>) {
-    let (records, waiting) = mpsc::channel(BACKLOG);
-    (Sink { id: 0, records }, std::thread::spawn(move || print(waiting)))
+    let (records, queue) = mpsc::channel(BACKLOG);
+    let thread = std::thread::spawn(move || print_records(queue));
+    (Sink { id: 0, records }, thread)
 }
 
-fn print(mut waiting: mpsc::Receiver<Record>) -> io::Result<()> {
-    let mut out = BufWriter::with_capacity(64 * 1024, io::stdout().lock());
-    while let Some(record) = waiting.blocking_recv() {
+fn print_records(mut queue: mpsc::Receiver<Record>) -> io::Result<()> {
+    let mut out = BufWriter::with_capacity(BUFFER_BYTES, io::stdout().lock());
+    while let Some(record) = queue.blocking_recv() {
         serde_json::to_writer(&mut out, &record)?;
         out.write_all(b"\n")?;
-        if waiting.is_empty() {
+        if queue.is_empty() {
             out.flush()?;
         }
     }
@@ -42,17 +45,18 @@ fn print(mut waiting: mpsc::Receiver<Record>) -> io::Result<()> {
 }
 
 impl Sink {
-    /// The same for the records of another request.
+    /// Returns a sink for the records of the request with this id.
     pub(super) fn of(&self, id: u64) -> Self {
         Self { id, records: self.records.clone() }
     }
 
-    /// Waits until nobody listens any more.
+    /// Waits until the output thread has ended.
     pub(super) async fn closed(&self) {
         self.records.closed().await;
     }
 
-    pub(super) async fn say(&self, what: What) -> Result<(), OutputClosed> {
-        self.records.send(Record { id: self.id, what }).await.map_err(|_| OutputClosed)
+    /// Queues a record. Waits if the queue is full.
+    pub(super) async fn say(&self, body: What) -> Result<(), OutputClosed> {
+        self.records.send(Record { id: self.id, what: body }).await.map_err(|_| OutputClosed)
     }
 }

@@ -1,5 +1,7 @@
-//! The same command over a range of numbers, many at once: it loads, fills and touches, and counts
-//! what came back.
+//! Sends one command for each number in a range, and counts the replies.
+//!
+//! This is used to load, fill and touch many keys quickly. Several connections take batches of
+//! numbers from a shared counter, and pipeline each batch.
 
 use super::{
     connection::{Connection, Lost},
@@ -7,130 +9,161 @@ use super::{
     value,
     wire::{Pipeline, Tally, Value},
 };
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering},
+use std::{
+    ops::Range,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 use tokio::task::JoinSet;
 
-/// Runs the range over its connections.
+/// Sends the commands for the whole range, and returns the sum over all connections.
 pub(super) async fn run(pipeline: Pipeline) -> Tally {
-    let next = Arc::new(AtomicU64::new(pipeline.load.from));
-    let connections = pipeline.connections.max(1);
+    let next_number = Arc::new(AtomicU64::new(pipeline.load.from));
     let pipeline = Arc::new(pipeline);
-    let mut running = JoinSet::new();
-    for _ in 0..connections {
-        running.spawn(batches(Arc::clone(&pipeline), Arc::clone(&next)));
+    let mut tasks = JoinSet::new();
+    for _ in 0..pipeline.connections.max(1) {
+        tasks.spawn(send_batches(Arc::clone(&pipeline), Arc::clone(&next_number)));
     }
-    let mut counts = Tally::default();
-    while let Some(ended) = running.join_next().await {
-        match ended {
-            Ok(part) => counts.add(part),
+
+    let mut total = Tally::default();
+    while let Some(joined) = tasks.join_next().await {
+        match joined {
+            Ok(tally) => total.merge(tally),
             Err(panic) => {
-                counts.unknown(1, &format!("a connection's task ended before its time: {panic}"));
+                let reason = format!("a connection's task ended before its time: {panic}");
+                total.count_unknown(1, &reason);
             }
         }
     }
-    counts.hits.sort_unstable();
-    counts.hits.dedup_by(|next, before| {
-        let follows = before.1 + 1 == next.0;
-        if follows {
-            before.1 = next.1;
-        }
-        follows
-    });
-    counts
+
+    total.hits = join_adjacent_ranges(total.hits);
+    total
 }
 
-async fn batches(pipeline: Arc<Pipeline>, next: Arc<AtomicU64>) -> Tally {
-    let mut counts = Tally::default();
-    let depth = u64::from(pipeline.depth.max(1));
-    let mut connection = None;
+/// Sorts inclusive ranges, and joins those that follow each other without a gap.
+fn join_adjacent_ranges(mut ranges: Vec<(u64, u64)>) -> Vec<(u64, u64)> {
+    ranges.sort_unstable();
+
+    let mut joined: Vec<(u64, u64)> = Vec::new();
+    for (first, last) in ranges {
+        match joined.last_mut() {
+            Some((_, previous_last)) if *previous_last + 1 == first => *previous_last = last,
+            _ => joined.push((first, last)),
+        }
+    }
+    joined
+}
+
+/// Sends batches on one connection until the range is used up. After a failure, the next batch
+/// opens a new connection.
+async fn send_batches(pipeline: Arc<Pipeline>, next_number: Arc<AtomicU64>) -> Tally {
+    let batch_size = u64::from(pipeline.depth.max(1));
+    let mut tally = Tally::default();
+    let mut idle_connection = None;
+
     loop {
-        let first = next.fetch_add(depth, Ordering::Relaxed);
+        let first = next_number.fetch_add(batch_size, Ordering::Relaxed);
         if first >= pipeline.load.to {
-            return counts;
+            return tally;
         }
-        let numbers = first..(first + depth).min(pipeline.load.to);
-        let ended = batch(&pipeline, connection, numbers, &mut counts).await;
-        connection = ended.map_err(|(count, lost)| counts.lost(count, lost)).ok();
+
+        let numbers = first..(first + batch_size).min(pipeline.load.to);
+        match send_batch(&pipeline, idle_connection.take(), numbers, &mut tally).await {
+            Ok(connection) => idle_connection = Some(connection),
+            Err(BatchFailure { unanswered, cause: Lost::NotSent(reason) }) => {
+                tally.count_refused(unanswered, reason);
+            }
+            Err(BatchFailure { unanswered, cause: Lost::Unknown(reason) }) => {
+                tally.count_unknown(unanswered, &reason);
+            }
+        }
     }
 }
 
-/// One batch, over the connection that there is or a new one, which may then be used again; or how
-/// many commands were lost with it.
-async fn batch(
+struct BatchFailure {
+    /// The number of commands in the batch that got no reply.
+    unanswered: u64,
+    cause: Lost,
+}
+
+/// Sends one batch on `idle_connection`, or on a new connection, and counts the replies. Returns
+/// the connection for the next batch.
+async fn send_batch(
     pipeline: &Pipeline,
-    open: Option<Connection>,
-    numbers: std::ops::Range<u64>,
-    counts: &mut Tally,
-) -> Result<Connection, (u64, Lost)> {
-    let from = |number: u64| move |lost: Lost| (numbers.end - number, lost);
-    let mut connection = match open {
-        Some(open) => open,
-        None => connect(&pipeline.address, pipeline.limits).await.map_err(from(numbers.start))?,
+    idle_connection: Option<Connection>,
+    numbers: Range<u64>,
+    tally: &mut Tally,
+) -> Result<Connection, BatchFailure> {
+    let batch_size = numbers.end - numbers.start;
+    let whole_batch_failed = move |cause| BatchFailure { unanswered: batch_size, cause };
+    let mut connection = match idle_connection {
+        Some(connection) => connection,
+        None => connect(&pipeline.address, pipeline.limits).await.map_err(whole_batch_failed)?,
     };
-    let mut packed = Vec::new();
+
+    let mut encoded = Vec::new();
     for number in numbers.clone() {
-        connection.encode(&args(pipeline, number), &mut packed);
+        connection.encode(&command_args(pipeline, number), &mut encoded);
     }
-    connection.send(&packed).await.map_err(from(numbers.start))?;
+    connection.send(&encoded).await.map_err(whole_batch_failed)?;
+
     for number in numbers.clone() {
-        match connection.reply(connection.deadline()).await.map_err(from(number))? {
-            Value::Error(text) => counts.refused(1, text),
-            value => counts.acknowledged(number, &value),
+        match connection.reply(connection.deadline()).await {
+            Ok(Value::Error(message)) => tally.count_refused(1, message),
+            Ok(reply) => tally.count_acknowledged(number, &reply),
+            Err(cause) => return Err(BatchFailure { unanswered: numbers.end - number, cause }),
         }
     }
     Ok(connection)
 }
 
-fn args(pipeline: &Pipeline, number: u64) -> Vec<Vec<u8>> {
-    let fill = |arg: &String| match arg.as_str() {
-        "{value}" => value::value("{}", pipeline.seed, number, length(pipeline, number)),
-        other => other.replace("{}", &number.to_string()).into_bytes(),
-    };
-    pipeline.load.args.iter().map(fill).collect()
+/// Returns the command for one number, with `{}` and `{value}` replaced.
+fn command_args(pipeline: &Pipeline, number: u64) -> Vec<Vec<u8>> {
+    let mut args = Vec::with_capacity(pipeline.load.args.len());
+    for template in &pipeline.load.args {
+        if template == "{value}" {
+            args.push(value::value("{}", pipeline.seed, number, value_length(pipeline, number)));
+        } else {
+            args.push(template.replace("{}", &number.to_string()).into_bytes());
+        }
+    }
+    args
 }
 
-/// The length of a number's value: lengths that follow one another have nothing to do with each
-/// other, and are the same in every run.
-fn length(pipeline: &Pipeline, number: u64) -> usize {
-    let mixed =
-        usize::try_from(number.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 33).unwrap_or_default();
-    pipeline.load.value_bytes + mixed % (pipeline.load.value_spread + 1)
+/// Returns the length of a number's value. Consecutive numbers get unrelated lengths, which are the
+/// same in every run.
+fn value_length(pipeline: &Pipeline, number: u64) -> usize {
+    let hash = number.wrapping_mul(value::HASH_MULTIPLIER) >> 33;
+    let extra_bytes = usize::try_from(hash).unwrap_or_default() % (pipeline.load.value_spread + 1);
+    pipeline.load.value_bytes + extra_bytes
 }
 
 impl Tally {
-    fn acknowledged(&mut self, number: u64, value: &Value) {
+    fn count_acknowledged(&mut self, number: u64, reply: &Value) {
         self.acknowledged += 1;
-        if value.is_hit() {
+        if reply.is_hit() {
             self.hits.push((number, number));
         }
     }
 
-    fn lost(&mut self, count: u64, lost: Lost) {
-        match lost {
-            Lost::NotSent(why) => self.refused(count, why),
-            Lost::Unknown(why) => self.unknown(count, &why),
-        }
+    fn count_refused(&mut self, count: u64, message: String) {
+        *self.refused.entry(message).or_default() += count;
     }
 
-    fn refused(&mut self, count: u64, text: String) {
-        *self.refused.entry(text).or_default() += count;
-    }
-
-    fn unknown(&mut self, count: u64, why: &str) {
+    fn count_unknown(&mut self, count: u64, reason: &str) {
         self.unknown += count;
-        self.first_unknown.get_or_insert_with(|| why.to_owned());
+        self.first_unknown.get_or_insert_with(|| reason.to_owned());
     }
 
-    fn add(&mut self, other: Self) {
+    fn merge(&mut self, other: Self) {
         self.acknowledged += other.acknowledged;
-        for (text, count) in other.refused {
-            self.refused(count, text);
+        for (message, count) in other.refused {
+            self.count_refused(count, message);
         }
-        if let Some(why) = other.first_unknown {
-            self.unknown(other.unknown, &why);
+        if let Some(reason) = other.first_unknown {
+            self.count_unknown(other.unknown, &reason);
         }
         self.hits.extend(other.hits);
     }

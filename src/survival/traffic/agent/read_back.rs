@@ -1,8 +1,10 @@
-//! Reads what is at given keys, streams with their groups and pending entries included; it judges
-//! nothing.
+//! Reads the current values of keys, so that the driver can compare them with its ledger.
+//!
+//! A stream is read with its consumer groups and their pending entries. This module only reports
+//! the values and does not check them.
 
 use super::{
-    connection::{Connection, is_unavailable},
+    connection::{Connection, Lost, is_unavailable},
     discovery::connect,
     output::{OutputClosed, Sink},
     wire::{Address, Content, EntryId, Found, Group, Limits, There, Value, Wanted, What},
@@ -10,219 +12,282 @@ use super::{
 use crate::base::wait::{Look, TimedOut, Until};
 use std::{collections::BTreeSet, time::Duration};
 
-/// Keys asked for at once.
-const BATCH: usize = 256;
-/// Entries asked for at once.
-const PAGE: &str = "500";
-/// Between two attempts to connect.
-const AGAIN: Duration = Duration::from_millis(200);
+/// The number of keys that are read in one pipeline.
+const KEYS_PER_BATCH: usize = 256;
+/// The number of stream entries that one command asks for.
+const ENTRIES_PER_PAGE: &str = "500";
+/// The time between two attempts to connect.
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Says what is at each key; a key that cannot be read makes the whole reading fail.
+/// Reports the value of each key. If one key cannot be read, the whole request fails.
 pub(super) async fn run(
     address: Address,
     databases: Vec<Wanted>,
     limits: Limits,
     sink: &Sink,
 ) -> Result<(), OutputClosed> {
-    for wanted in databases {
-        let address = Address { db: wanted.db, ..address.clone() };
-        let connection = match reach(&address, limits).await {
+    for selection in databases {
+        let address = Address { db: selection.db, ..address.clone() };
+        let connection = match connect_with_retries(&address, limits).await {
             Ok(connection) => connection,
             Err(timed_out) => {
                 return sink.say(What::Failed { reason: timed_out.to_string() }).await;
             }
         };
-        match database(connection, wanted, sink).await {
-            Ok(said) => said?,
-            Err(reason) => {
-                return sink
-                    .say(What::Failed { reason: format!("reading back {address:?}: {reason}") })
-                    .await;
+
+        match report_database(connection, selection, sink).await {
+            Ok(()) => {}
+            Err(ReadBackError::OutputClosed) => return Err(OutputClosed),
+            Err(ReadBackError::Unreadable(reason)) => {
+                let reason = format!("reading back {address:?}: {reason}");
+                return sink.say(What::Failed { reason }).await;
             }
         }
     }
     Ok(())
 }
 
-/// Connects within the limit, however often that takes: after a restart of a whole cluster its
-/// names come and go for some seconds, and what is asked here is what Redis holds, not when it can
-/// be reached.
-async fn reach(address: &Address, limits: Limits) -> Result<Connection, TimedOut> {
-    let open = || async {
-        Ok(match connect(address, limits).await {
-            Ok(connection) => Look::Ready(connection),
-            Err(lost) => Look::NotYet(lost.into()),
-        })
-    };
+enum ReadBackError {
+    /// Redis gave no usable reply, for this reason.
+    Unreadable(String),
+    OutputClosed,
+}
+
+impl From<String> for ReadBackError {
+    fn from(reason: String) -> Self {
+        Self::Unreadable(reason)
+    }
+}
+
+impl From<Lost> for ReadBackError {
+    fn from(error: Lost) -> Self {
+        Self::Unreadable(error.into())
+    }
+}
+
+/// Tries to connect until the connect timeout has passed.
+///
+/// After a restart of a whole cluster, its DNS names come and go for some seconds. This request is
+/// about the data that Redis holds, not about when Redis can be reached.
+async fn connect_with_retries(address: &Address, limits: Limits) -> Result<Connection, TimedOut> {
     Until::within(limits.connect())
-        .every(AGAIN)
-        .met(format!("a connection to {address:?}"), open)
+        .every(RECONNECT_INTERVAL)
+        .met(format!("a connection to {address:?}"), || try_to_connect(address, limits))
         .await
 }
 
-/// The error is why there is no answer; the whole reading is then worth nothing.
-async fn database(
-    mut connection: Connection,
-    wanted: Wanted,
-    sink: &Sink,
-) -> Result<Result<(), OutputClosed>, String> {
-    let mut keys = wanted.keys;
-    keys.extend(unlisted(&mut connection, &keys, &wanted.matching).await?);
-    for keys in keys.chunks(BATCH) {
-        let commands: Vec<Vec<&str>> = keys.iter().map(|key| vec!["TYPE", key]).collect();
-        let mut types = connection.all(&commands).await?;
-        // Without TYPE only strings can be read; GET fails for any other type.
-        for of_type in types.iter_mut().filter(|reply| is_unavailable(reply)) {
-            *of_type = Value::Status("string".into());
-        }
-        let commands: Vec<Vec<&str>> = keys
-            .iter()
-            .zip(&types)
-            .filter(|(_, of_type)| *of_type == &Value::Status("string".into()))
-            .map(|(key, _)| vec!["GET", key])
-            .collect();
-        let mut values = connection.all(&commands).await?.into_iter();
-        for (key, of_type) in keys.iter().zip(types) {
-            let there = match of_type.text().as_deref() {
-                Some("none") => There::Nothing,
-                Some("string") => string(values.next())?,
-                Some("stream") => stream(&mut connection, key).await?,
-                Some(other) => There::Other { of_type: other.to_owned() },
-                None => return Err(unread(&["TYPE", key], &of_type)),
-            };
-            if let Err(nobody) =
-                sink.say(What::Found(Found { db: wanted.db, key: key.clone(), there })).await
-            {
-                return Ok(Err(nobody));
-            }
-        }
+async fn try_to_connect(address: &Address, limits: Limits) -> Result<Look<Connection>, TimedOut> {
+    match connect(address, limits).await {
+        Ok(connection) => Ok(Look::Ready(connection)),
+        Err(error) => Ok(Look::NotYet(error.into())),
     }
-    Ok(Ok(()))
 }
 
-/// Keys that fit one of the patterns and are not in `known`, in order; none if SCAN is unavailable.
-async fn unlisted(
+/// Sends a `found` record for each selected key of one database.
+async fn report_database(
+    mut connection: Connection,
+    selection: Wanted,
+    sink: &Sink,
+) -> Result<(), ReadBackError> {
+    let mut keys = selection.keys;
+    let other_keys = scan_other_keys(&mut connection, &keys, &selection.matching).await?;
+    keys.extend(other_keys);
+
+    for batch in keys.chunks(KEYS_PER_BATCH) {
+        let types = read_types(&mut connection, batch).await?;
+        let mut strings = read_strings(&mut connection, batch, &types).await?.into_iter();
+
+        for (key, type_reply) in batch.iter().zip(types) {
+            let stored = match type_reply.text().as_deref() {
+                Some("none") => There::Nothing,
+                Some("string") => parse_string(strings.next())?,
+                Some("stream") => read_stream(&mut connection, key).await?,
+                Some(other) => There::Other { of_type: other.to_owned() },
+                None => return Err(unexpected_reply(&["TYPE", key], &type_reply).into()),
+            };
+            let record = What::Found(Found { db: selection.db, key: key.clone(), there: stored });
+            sink.say(record).await.map_err(|_| ReadBackError::OutputClosed)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the reply to `TYPE` for each key.
+async fn read_types(connection: &mut Connection, keys: &[String]) -> Result<Vec<Value>, Lost> {
+    let commands: Vec<Vec<&str>> = keys.iter().map(|key| vec!["TYPE", key]).collect();
+    let mut types = connection.all(&commands).await?;
+
+    // Without TYPE, only strings can be read. GET fails for any other type.
+    for type_reply in &mut types {
+        if is_unavailable(type_reply) {
+            *type_reply = Value::Status("string".into());
+        }
+    }
+    Ok(types)
+}
+
+/// Returns the reply to `GET` for each key that is a string, and nothing for the other keys.
+async fn read_strings(
+    connection: &mut Connection,
+    keys: &[String],
+    types: &[Value],
+) -> Result<Vec<Value>, Lost> {
+    let string_type = Value::Status("string".into());
+    let mut commands: Vec<Vec<&str>> = Vec::new();
+    for (key, type_reply) in keys.iter().zip(types) {
+        if *type_reply == string_type {
+            commands.push(vec!["GET", key.as_str()]);
+        }
+    }
+    connection.all(&commands).await
+}
+
+/// Returns the keys that match one of the patterns and are not in `known`. Finds none if `SCAN` is
+/// unavailable.
+async fn scan_other_keys(
     connection: &mut Connection,
     known: &[String],
     patterns: &[String],
 ) -> Result<BTreeSet<String>, String> {
     let known: BTreeSet<&str> = known.iter().map(String::as_str).collect();
-    let mut found = BTreeSet::new();
+    let mut other_keys = BTreeSet::new();
     for pattern in patterns {
         let mut cursor = "0".to_owned();
         loop {
             let command = ["SCAN", &cursor, "MATCH", pattern, "COUNT", "1000"];
             let reply = connection.command(&command).await?;
             if is_unavailable(&reply) {
-                return Ok(found);
+                return Ok(other_keys);
             }
-            let (Some(next), Some(keys)) =
-                (part(&reply, 0).and_then(Value::text), part(&reply, 1).and_then(Value::array))
-            else {
-                return Err(unread(&command, &reply));
+            let Some((next_cursor, keys)) = split_scan_reply(&reply) else {
+                return Err(unexpected_reply(&command, &reply));
             };
-            found.extend(
+
+            other_keys.extend(
                 keys.iter().filter_map(Value::text).filter(|key| !known.contains(key.as_str())),
             );
-            if next == "0" {
+            if next_cursor == "0" {
                 break;
             }
-            cursor = next;
+            cursor = next_cursor;
         }
     }
-    Ok(found)
+    Ok(other_keys)
 }
 
-fn part(reply: &Value, at: usize) -> Option<&Value> {
-    reply.array()?.get(at)
+/// Splits a reply to `SCAN` into the next cursor and the keys.
+fn split_scan_reply(reply: &Value) -> Option<(String, &[Value])> {
+    let [cursor, keys, ..] = reply.array()? else { return None };
+    Some((cursor.text()?, keys.array()?))
 }
 
-fn string(value: Option<Value>) -> Result<There, String> {
-    match value {
+fn parse_string(get_reply: Option<Value>) -> Result<There, String> {
+    match get_reply {
         Some(Value::Bytes(bytes)) => Ok(There::String { content: Content::of(&bytes.0) }),
-        // It was there a moment ago: it expired, or was evicted or deleted in between.
+        // The key expired, was evicted or was deleted after TYPE.
         Some(Value::Nil) => Ok(There::Nothing),
         other => Err(format!("GET was answered by {}", other.unwrap_or(Value::Nil).to_json())),
     }
 }
 
-/// A stream takes several commands to read, and may expire or be evicted between two of them.
-async fn stream(connection: &mut Connection, key: &str) -> Result<There, String> {
-    let mut read = entries_and_groups(connection, key).await;
-    // Redis gives this error both for a missing group and for a missing key. A second reading shows
+/// Reads a stream. That takes several commands, and the stream may expire or be evicted between two
+/// of them.
+async fn read_stream(connection: &mut Connection, key: &str) -> Result<There, String> {
+    let mut result = read_entries_and_groups(connection, key).await;
+
+    // Redis gives this error both for a missing group and for a missing key. Reading again shows
     // what is left.
-    if read.as_ref().is_err_and(|reason| reason.contains("NOGROUP")) {
-        read = entries_and_groups(connection, key).await;
+    if result.as_ref().is_err_and(|reason| reason.contains("NOGROUP")) {
+        result = read_entries_and_groups(connection, key).await;
     }
-    if read.as_ref().is_err_and(|reason| reason.contains("ERR no such key")) {
-        Ok(There::Nothing)
-    } else {
-        read
+
+    match result {
+        Err(reason) if reason.contains("ERR no such key") => Ok(There::Nothing),
+        other => other,
     }
 }
 
-async fn entries_and_groups(connection: &mut Connection, key: &str) -> Result<There, String> {
-    let entries = pages(connection, &["XRANGE", key], &["COUNT", PAGE], content).await?;
+async fn read_entries_and_groups(connection: &mut Connection, key: &str) -> Result<There, String> {
+    let entries =
+        read_pages(connection, &["XRANGE", key], &["COUNT", ENTRIES_PER_PAGE], entry_content)
+            .await?;
+
     let mut groups = Vec::new();
-    for entry_reply in array(connection, &["XINFO", "GROUPS", key]).await? {
-        let field = |name: &str| {
-            let fields = entry_reply.array()?;
-            fields.chunks(2).find(|pair| pair[0].text().as_deref() == Some(name))?.get(1)?.text()
-        };
-        let (Some(name), Some(last)) = (field("name"), field("last-delivered-id")) else {
-            return Err(unread(&["XINFO", "GROUPS", key], &entry_reply));
-        };
-        let last_delivered = last.parse().map_err(|error| format!("{error}"))?;
-        let pending = pages(connection, &["XPENDING", key, &name], &[PAGE], |_| ()).await?;
-        groups.push(Group {
-            name,
-            last_delivered,
-            pending: pending.into_iter().map(|(id, ())| id).collect(),
-        });
+    for group_info in read_array(connection, &["XINFO", "GROUPS", key]).await? {
+        groups.push(read_group(connection, key, &group_info).await?);
     }
     Ok(There::Stream { entries, groups })
 }
 
-/// All entries that a command gives page by page, each with what is wanted of it. The range stands
-/// between the command's words.
-async fn pages<T>(
+/// Parses one element of the reply to `XINFO GROUPS`, and reads that group's pending entries.
+async fn read_group(
     connection: &mut Connection,
-    before: &[&str],
-    after: &[&str],
-    wanted: fn(&Value) -> T,
+    key: &str,
+    group_info: &Value,
+) -> Result<Group, String> {
+    let malformed = || unexpected_reply(&["XINFO", "GROUPS", key], group_info);
+    let name = field_text(group_info, "name").ok_or_else(malformed)?;
+    let last_id = field_text(group_info, "last-delivered-id").ok_or_else(malformed)?;
+    let last_delivered = last_id.parse::<EntryId>().map_err(|error| format!("{error}"))?;
+
+    let pending_entries =
+        read_pages(connection, &["XPENDING", key, &name], &[ENTRIES_PER_PAGE], |_| ()).await?;
+    let pending = pending_entries.into_iter().map(|(id, ())| id).collect();
+    Ok(Group { name, last_delivered, pending })
+}
+
+/// Returns a field's value from a reply that alternates field names and values.
+fn field_text(reply: &Value, name: &str) -> Option<String> {
+    let pair = reply.array()?.chunks(2).find(|pair| pair[0].text().as_deref() == Some(name))?;
+    pair.get(1)?.text()
+}
+
+/// Repeats the command `<before_range> <from> + <after_range>` until it returns no more entries.
+/// Returns each entry's id together with the result of `extract` for that entry.
+async fn read_pages<T>(
+    connection: &mut Connection,
+    before_range: &[&str],
+    after_range: &[&str],
+    extract: fn(&Value) -> T,
 ) -> Result<Vec<(EntryId, T)>, String> {
     let mut entries = Vec::new();
     let mut from = "-".to_owned();
     loop {
-        let page = array(connection, &[before, &[from.as_str(), "+"], after].concat()).await?;
-        let Some(last) = page.last().and_then(entry_id) else { return Ok(entries) };
+        let command = [before_range, &[from.as_str(), "+"], after_range].concat();
+        let page = read_array(connection, &command).await?;
+        let Some(last_id) = page.last().and_then(entry_id) else { return Ok(entries) };
+
         for entry in &page {
-            entries
-                .push((entry_id(entry).ok_or_else(|| unread(&before[..2], entry))?, wanted(entry)));
+            let Some(id) = entry_id(entry) else {
+                return Err(unexpected_reply(&before_range[..2], entry));
+            };
+            entries.push((id, extract(entry)));
         }
-        from = format!("({last}");
+        // A parenthesis makes the start of the range exclusive.
+        from = format!("({last_id}");
     }
 }
 
-async fn array(connection: &mut Connection, command: &[&str]) -> Result<Vec<Value>, String> {
+/// Sends a command whose reply must be an array.
+async fn read_array(connection: &mut Connection, command: &[&str]) -> Result<Vec<Value>, String> {
     match connection.command(command).await? {
         Value::Array(values) => Ok(values),
-        other => Err(unread(command, &other)),
+        other => Err(unexpected_reply(command, &other)),
     }
 }
 
-fn unread(command: &[&str], reply: &Value) -> String {
+fn unexpected_reply(command: &[&str], reply: &Value) -> String {
     format!("{} was answered by {}", command.join(" "), reply.to_json())
 }
 
-/// The first element of an entry is its id.
+/// Returns the id of a stream entry, which is its first element.
 pub(super) fn entry_id(entry: &Value) -> Option<EntryId> {
     entry.array()?.first()?.text()?.parse().ok()
 }
 
-/// Our writers use one field named `value`; anything else is kept whole, so that it equals nothing
-/// of ours.
-fn content(entry: &Value) -> Content {
+/// Returns the value of a stream entry. Our writers use a single field named `value`. Any other
+/// entry is represented by all its fields, so that it cannot equal one of our values.
+fn entry_content(entry: &Value) -> Content {
     let fields =
         entry.array().and_then(|entry| entry.get(1)).and_then(Value::array).unwrap_or_default();
     match fields {

@@ -1,5 +1,7 @@
-//! Passes the bytes of a connection on in both directions. It sends none of its own, so the other
-//! end must log in by itself.
+//! Relays the bytes of a connection between the driver and a Redis server.
+//!
+//! The agent sends no commands of its own on that connection, so the driver's client must log in by
+//! itself.
 
 use super::{
     connection::{Connection, Lost},
@@ -7,21 +9,26 @@ use super::{
     output::{OutputClosed, Sink},
     wire::{Address, Bytes, Limits, What},
 };
-use std::{collections::HashMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, split},
     sync::{Mutex, watch},
 };
 
-type Writer = Arc<Mutex<dyn AsyncWrite + Send + Unpin>>;
+const BUFFER_BYTES: usize = 32 * 1024;
 
-/// The open connections, by the id of the request that opened each.
+type SharedWriteHalf = Arc<Mutex<dyn AsyncWrite + Send + Unpin>>;
+
+/// The sending halves of the open connections, by the id of the request that opened each.
 #[derive(Clone, Default)]
-pub(super) struct Relays(Arc<Mutex<HashMap<u64, Writer>>>);
+pub(super) struct Relays(Arc<Mutex<HashMap<u64, SharedWriteHalf>>>);
 
 impl Relays {
-    /// Connects, and reports what the server sends until it closes the connection or the request is
-    /// stopped.
+    /// Connects, and reports the bytes that the server sends until it closes the connection or the
+    /// request is stopped.
     pub(super) async fn run(
         &self,
         id: u64,
@@ -30,19 +37,22 @@ impl Relays {
         sink: &Sink,
         mut stopped: watch::Receiver<bool>,
     ) -> Result<(), OutputClosed> {
-        let connection = match open(address, limits).await {
+        let connection = match connect_without_handshake(address, limits).await {
             Ok(connection) => connection,
-            Err(lost) => return sink.say(What::Failed { reason: lost.into() }).await,
+            Err(error) => return sink.say(What::Failed { reason: error.into() }).await,
         };
+
         let peer = connection.peer;
         let (mut reader, writer) = split(connection.into_stream().into_inner());
-        let writer: Writer = Arc::new(Mutex::new(writer));
+        let writer: SharedWriteHalf = Arc::new(Mutex::new(writer));
         self.0.lock().await.insert(id, writer);
         sink.say(What::Relaying { peer }).await?;
-        let mut buffer = vec![0; 32 * 1024];
+
+        let mut buffer = vec![0; BUFFER_BYTES];
         let failure = loop {
             let read = tokio::select! {
                 read = reader.read(&mut buffer) => read,
+                // Being stopped counts as the end of the input.
                 _ = stopped.changed() => Ok(0),
             };
             match read {
@@ -53,6 +63,7 @@ impl Relays {
                 Err(error) => break Some(format!("the connection broke: {error}")),
             }
         };
+
         self.0.lock().await.remove(&id);
         match failure {
             Some(reason) => sink.say(What::Failed { reason }).await,
@@ -60,32 +71,31 @@ impl Relays {
         }
     }
 
-    /// Sends the bytes. Without any, it closes this direction.
+    /// Sends the bytes to the server. If `bytes` is empty, closes the sending direction instead.
     pub(super) async fn send(&self, id: u64, bytes: &[u8]) -> Result<(), String> {
         let writer = self.0.lock().await.get(&id).cloned().ok_or("the connection is closed")?;
         let mut writer = writer.lock().await;
-        let sent = async {
+
+        let sending = async {
             writer.write_all(bytes).await?;
             if bytes.is_empty() { writer.shutdown().await } else { writer.flush().await }
         };
-        sent.await.map_err(|error| format!("the connection broke: {error}"))
+        sending.await.map_err(|error| format!("the connection broke: {error}"))
     }
 }
 
-/// A connection on which nothing was sent. The login serves only to find the master.
-async fn open(mut address: Address, limits: Limits) -> Result<Connection, Lost> {
+/// Opens a connection on which nothing has been sent. The login is only used to find the master.
+async fn connect_without_handshake(
+    mut address: Address,
+    limits: Limits,
+) -> Result<Connection, Lost> {
     if address.route.is_some() {
         let master = connect(&address, limits).await?.peer;
         address = address.at(&master.ip().to_string(), master.port());
     }
-    Connection::to(
-        &Address {
-            password: None,
-            db: 0,
-            renamed: [("INFO".into(), String::new())].into(),
-            ..address
-        },
-        limits,
-    )
-    .await
+
+    // Without a password, on database 0 and with INFO disabled, the handshake has no commands.
+    let info_disabled = BTreeMap::from([("INFO".to_owned(), String::new())]);
+    let bare_address = Address { password: None, db: 0, renamed: info_disabled, ..address };
+    Connection::to(&bare_address, limits).await
 }

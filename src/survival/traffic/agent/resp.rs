@@ -1,183 +1,223 @@
-//! Reads and writes RESP strictly: what is not exactly a reply is garbage, since it may come from a
-//! server that is not Redis.
+//! Encodes commands and parses replies in RESP, the Redis protocol.
 //!
-//! The parser of the `redis` crate is too kind for this: it trims numbers, takes any negative
-//! length for nil, and allocates what a peer announces.
+//! The parser is strict, because the bytes may come from a server that is not Redis. The parser of
+//! the `redis` crate is too lenient for that: it trims numbers, takes any negative length for nil,
+//! and allocates as much memory as the peer announces.
 
 use super::wire::{Bytes, Tree, Value};
 
-/// A reply nests no deeper than this: XPENDING and XRANGE need four.
-const DEEPEST: usize = 8;
-/// The same for the commands of features: `COMMAND DOCS` needs about twelve.
-const DEEPEST_TREE: usize = 24;
-/// Redis' own limit of a string.
-const LONGEST_STRING: usize = 512 * 1024 * 1024;
-/// Longer arrays are never asked for.
-const LONGEST_ARRAY: usize = 1024 * 1024;
+/// The maximum nesting of a reply. `XPENDING` and `XRANGE` need four levels.
+const MAX_DEPTH: usize = 8;
+/// The maximum nesting for commands from feature files. `COMMAND DOCS` needs about twelve levels.
+const MAX_TREE_DEPTH: usize = 24;
+/// Redis' own limit for the length of a string.
+const MAX_STRING_BYTES: usize = 512 * 1024 * 1024;
+/// The agent never asks for longer arrays.
+const MAX_ARRAY_LENGTH: usize = 1024 * 1024;
 /// Status and error lines are short.
-const LONGEST_LINE: usize = 64 * 1024;
+const MAX_LINE_BYTES: usize = 64 * 1024;
+/// The number of invalid bytes that an error message quotes.
+const QUOTED_BYTES: usize = 60;
 
-/// The bytes are not RESP; the text says what they are.
+/// The error for bytes that are not RESP. The message quotes their beginning.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Garbage(pub(super) String);
 
-/// A reply and how many bytes it took; `None` where it has not come whole.
+/// A reply and the number of bytes that it took up. `None` means that the reply is incomplete, so
+/// more bytes must be read.
 pub(super) type Parsed<T = Value> = Result<Option<(T, usize)>, Garbage>;
 
-/// Encodes a command.
-pub(super) fn encode<A: AsRef<[u8]>>(args: &[A], into: &mut Vec<u8>) {
-    into.extend_from_slice(format!("*{}\r\n", args.len()).as_bytes());
+/// Appends a command to `buffer`.
+pub(super) fn encode<A: AsRef<[u8]>>(args: &[A], buffer: &mut Vec<u8>) {
+    buffer.extend_from_slice(format!("*{}\r\n", args.len()).as_bytes());
     for arg in args {
         let arg = arg.as_ref();
-        into.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
-        into.extend_from_slice(arg);
-        into.extend_from_slice(b"\r\n");
+        buffer.extend_from_slice(format!("${}\r\n", arg.len()).as_bytes());
+        buffer.extend_from_slice(arg);
+        buffer.extend_from_slice(b"\r\n");
     }
 }
 
-/// Parses the first reply in `bytes`.
+/// Parses the first reply in `bytes` as RESP 2.
 pub(super) fn parse(bytes: &[u8]) -> Parsed {
-    value(bytes, 0)
+    parse_value(bytes, 0)
 }
 
-/// Parses the first reply in RESP 3 or RESP 2.
+/// Parses the first reply in `bytes` as RESP 3 or RESP 2.
 pub(super) fn parse_tree(bytes: &[u8]) -> Parsed<Tree> {
-    tree(bytes, 0)
+    parse_subtree(bytes, 0)
 }
 
-fn tree(bytes: &[u8], depth: usize) -> Parsed<Tree> {
-    let Some(kind @ (b'*' | b'>' | b'~' | b'%')) = bytes.first() else {
-        return Ok(leaf(bytes)?.map(|(value, taken)| (Tree::Leaf(value), taken)));
+fn parse_subtree(bytes: &[u8], depth: usize) -> Parsed<Tree> {
+    // The types with children are array, push, set and map.
+    let Some(type_byte @ (b'*' | b'>' | b'~' | b'%')) = bytes.first() else {
+        let scalar = parse_scalar(bytes)?;
+        return Ok(scalar.map(|(value, consumed)| (Tree::Leaf(value), consumed)));
     };
-    let Some((line, mut at)) = line(bytes)? else { return Ok(None) };
-    let Some(length) = length(line, LONGEST_ARRAY, bytes)? else {
-        return Ok(Some((Tree::Leaf(Value::Nil), at)));
+
+    let Some(line) = first_line(bytes)? else { return Ok(None) };
+    let Some(length) = parse_length(line.text, MAX_ARRAY_LENGTH, bytes)? else {
+        return Ok(Some((Tree::Leaf(Value::Nil), line.end)));
     };
-    if depth == DEEPEST_TREE {
-        return Err(garbage(bytes));
+    if depth == MAX_TREE_DEPTH {
+        return Err(not_resp(bytes));
     }
-    let count = if *kind == b'%' { length * 2 } else { length };
+
+    // The length of a map counts pairs.
+    let item_count = if *type_byte == b'%' { length * 2 } else { length };
     let mut items = Vec::new();
-    for _ in 0..count {
-        let Some((item, taken)) = tree(&bytes[at..], depth + 1)? else { return Ok(None) };
+    let mut offset = line.end;
+    for _ in 0..item_count {
+        let Some((item, consumed)) = parse_subtree(&bytes[offset..], depth + 1)? else {
+            return Ok(None);
+        };
         items.push(item);
-        at += taken;
+        offset += consumed;
     }
-    let tree = match kind {
+
+    let tree = match type_byte {
         b'%' => Tree::Map(items),
         b'~' => Tree::Set(items),
         _ => Tree::List(items),
     };
-    Ok(Some((tree, at)))
+    Ok(Some((tree, offset)))
 }
 
-/// A scalar of RESP 3 becomes what Redis sends for it in RESP 2.
-fn leaf(bytes: &[u8]) -> Parsed {
-    let Some(kind @ (b'_' | b'#' | b',' | b'(' | b'=')) = bytes.first() else {
+/// Parses a reply without children. A RESP 3 scalar becomes the value that Redis would send for it
+/// in RESP 2.
+fn parse_scalar(bytes: &[u8]) -> Parsed {
+    // The scalars that only RESP 3 has are null, boolean, double, big number and verbatim string.
+    let Some(type_byte @ (b'_' | b'#' | b',' | b'(' | b'=')) = bytes.first() else {
         return parse(bytes);
     };
-    let Some((line, after)) = line(bytes)? else { return Ok(None) };
-    match (kind, line) {
-        (b'_', b"") => Ok(Some((Value::Nil, after))),
-        (b'#', b"t" | b"f") => Ok(Some((Value::Int((line == b"t").into()), after))),
-        (b',' | b'(', _) => Ok(Some((Value::Bytes(Bytes(line.to_vec())), after))),
-        (b'=', _) => match string(bytes, line, after)? {
-            // A verbatim string begins with its format, such as `txt:`.
-            Some((Value::Bytes(Bytes(text)), taken)) if text.get(3) == Some(&b':') => {
-                Ok(Some((Value::Bytes(Bytes(text[4..].to_vec())), taken)))
-            }
-            Some(_) => Err(garbage(bytes)),
-            None => Ok(None),
-        },
-        _ => Err(garbage(bytes)),
-    }
-}
+    let Some(line) = first_line(bytes)? else { return Ok(None) };
 
-fn value(bytes: &[u8], depth: usize) -> Parsed {
-    let Some(&kind) = bytes.first() else { return Ok(None) };
-    if !b"+-:$*".contains(&kind) {
-        return Err(garbage(bytes));
-    }
-    let Some((line, after)) = line(bytes)? else { return Ok(None) };
-    match kind {
-        b'+' => Ok(Some((Value::Status(text(line, bytes)?), after))),
-        b'-' => Ok(Some((Value::Error(text(line, bytes)?), after))),
-        b':' => Ok(Some((Value::Int(number(line, bytes)?), after))),
-        b'$' => string(bytes, line, after),
-        _ => array(bytes, line, after, depth),
-    }
-}
-
-fn string(bytes: &[u8], line: &[u8], after: usize) -> Parsed {
-    let Some(length) = length(line, LONGEST_STRING, bytes)? else {
-        return Ok(Some((Value::Nil, after)));
+    let value = match (type_byte, line.text) {
+        (b'_', b"") => Value::Nil,
+        (b'#', b"t") => Value::Int(1),
+        (b'#', b"f") => Value::Int(0),
+        (b',' | b'(', digits) => Value::Bytes(Bytes(digits.to_vec())),
+        (b'=', _) => return parse_verbatim_string(bytes, line),
+        _ => return Err(not_resp(bytes)),
     };
-    let end = after + length;
-    let Some(tail) = bytes.get(end..end + 2) else { return Ok(None) };
-    if tail != b"\r\n" {
-        return Err(garbage(bytes));
-    }
-    Ok(Some((Value::Bytes(Bytes(bytes[after..end].to_vec())), end + 2)))
+    Ok(Some((value, line.end)))
 }
 
-fn array(bytes: &[u8], line: &[u8], after: usize, depth: usize) -> Parsed {
-    let Some(length) = length(line, LONGEST_ARRAY, bytes)? else {
-        return Ok(Some((Value::Nil, after)));
-    };
-    if depth == DEEPEST {
-        return Err(garbage(bytes));
-    }
-    let mut values = Vec::new();
-    let mut at = after;
-    for _ in 0..length {
-        match value(&bytes[at..], depth + 1)? {
-            Some((value, taken)) => {
-                values.push(value);
-                at += taken;
-            }
-            None => return Ok(None),
+/// Parses a verbatim string, and strips the format that it begins with, such as `txt:`.
+fn parse_verbatim_string(bytes: &[u8], line: RespLine<'_>) -> Parsed {
+    let Some((value, consumed)) = parse_bulk_string(bytes, line)? else { return Ok(None) };
+    match value {
+        Value::Bytes(Bytes(text)) if text.get(3) == Some(&b':') => {
+            Ok(Some((Value::Bytes(Bytes(text[4..].to_vec())), consumed)))
         }
+        _ => Err(not_resp(bytes)),
     }
-    Ok(Some((Value::Array(values), at)))
 }
 
-/// The first line without its type and its end, and where the next begins.
-fn line(bytes: &[u8]) -> Result<Option<(&[u8], usize)>, Garbage> {
-    let window = &bytes[..bytes.len().min(LONGEST_LINE)];
-    let Some(end) = window.iter().position(|&byte| byte == b'\n') else {
-        return if bytes.len() >= LONGEST_LINE { Err(garbage(bytes)) } else { Ok(None) };
+fn parse_value(bytes: &[u8], depth: usize) -> Parsed {
+    let Some(&type_byte) = bytes.first() else { return Ok(None) };
+    if !b"+-:$*".contains(&type_byte) {
+        return Err(not_resp(bytes));
+    }
+    let Some(line) = first_line(bytes)? else { return Ok(None) };
+
+    let value = match type_byte {
+        b'+' => Value::Status(parse_text(line.text, bytes)?),
+        b'-' => Value::Error(parse_text(line.text, bytes)?),
+        b':' => Value::Int(parse_integer(line.text, bytes)?),
+        b'$' => return parse_bulk_string(bytes, line),
+        _ => return parse_array(bytes, line, depth),
     };
-    if end < 2 || bytes[end - 1] != b'\r' || bytes[1..end - 1].contains(&b'\r') {
-        return Err(garbage(bytes));
+    Ok(Some((value, line.end)))
+}
+
+fn parse_bulk_string(bytes: &[u8], line: RespLine<'_>) -> Parsed {
+    let Some(length) = parse_length(line.text, MAX_STRING_BYTES, bytes)? else {
+        return Ok(Some((Value::Nil, line.end)));
+    };
+
+    let content_end = line.end + length;
+    let Some(terminator) = bytes.get(content_end..content_end + 2) else { return Ok(None) };
+    if terminator != b"\r\n" {
+        return Err(not_resp(bytes));
     }
-    Ok(Some((&bytes[1..end - 1], end + 1)))
+
+    let content = Bytes(bytes[line.end..content_end].to_vec());
+    Ok(Some((Value::Bytes(content), content_end + 2)))
 }
 
-fn text(line: &[u8], bytes: &[u8]) -> Result<String, Garbage> {
-    String::from_utf8(line.to_vec()).map_err(|_| garbage(bytes))
+fn parse_array(bytes: &[u8], line: RespLine<'_>, depth: usize) -> Parsed {
+    let Some(length) = parse_length(line.text, MAX_ARRAY_LENGTH, bytes)? else {
+        return Ok(Some((Value::Nil, line.end)));
+    };
+    if depth == MAX_DEPTH {
+        return Err(not_resp(bytes));
+    }
+
+    let mut values = Vec::new();
+    let mut offset = line.end;
+    for _ in 0..length {
+        let Some((value, consumed)) = parse_value(&bytes[offset..], depth + 1)? else {
+            return Ok(None);
+        };
+        values.push(value);
+        offset += consumed;
+    }
+    Ok(Some((Value::Array(values), offset)))
 }
 
-fn number(line: &[u8], bytes: &[u8]) -> Result<i64, Garbage> {
-    // `parse` would take "+1" too, which Redis never says.
-    match str::from_utf8(line) {
-        Ok(text) if !text.starts_with('+') => text.parse().map_err(|_| garbage(bytes)),
-        _ => Err(garbage(bytes)),
+/// The first line of a reply.
+#[derive(Clone, Copy)]
+struct RespLine<'a> {
+    /// The line without its type byte and its CRLF.
+    text: &'a [u8],
+    /// The offset of the first byte after the CRLF.
+    end: usize,
+}
+
+/// Returns the first line, or `None` if its end has not arrived yet.
+fn first_line(bytes: &[u8]) -> Result<Option<RespLine<'_>>, Garbage> {
+    let window = &bytes[..bytes.len().min(MAX_LINE_BYTES)];
+    let Some(newline) = window.iter().position(|&byte| byte == b'\n') else {
+        return if bytes.len() >= MAX_LINE_BYTES { Err(not_resp(bytes)) } else { Ok(None) };
+    };
+
+    let [_type_byte, text @ .., b'\r'] = &bytes[..newline] else { return Err(not_resp(bytes)) };
+    if text.contains(&b'\r') {
+        return Err(not_resp(bytes));
+    }
+    Ok(Some(RespLine { text, end: newline + 1 }))
+}
+
+/// Parses the text of a line as UTF-8. Here and below, `reply` is only for the error message.
+fn parse_text(text: &[u8], reply: &[u8]) -> Result<String, Garbage> {
+    String::from_utf8(text.to_vec()).map_err(|_| not_resp(reply))
+}
+
+fn parse_integer(text: &[u8], reply: &[u8]) -> Result<i64, Garbage> {
+    // `str::parse` would also accept "+1", which Redis never sends.
+    match str::from_utf8(text) {
+        Ok(digits) if !digits.starts_with('+') => digits.parse().map_err(|_| not_resp(reply)),
+        _ => Err(not_resp(reply)),
     }
 }
 
-/// `None` is nil; anything negative but -1 is garbage.
-fn length(line: &[u8], most: usize, bytes: &[u8]) -> Result<Option<usize>, Garbage> {
-    match number(line, bytes)? {
-        -1 => Ok(None),
-        length => match usize::try_from(length) {
-            Ok(length) if length <= most => Ok(Some(length)),
-            _ => Err(garbage(bytes)),
-        },
+/// Parses the length of a string or an array. Returns `None` for -1, which means nil. Any other
+/// negative length is an error.
+fn parse_length(text: &[u8], max: usize, reply: &[u8]) -> Result<Option<usize>, Garbage> {
+    let length = parse_integer(text, reply)?;
+    if length == -1 {
+        return Ok(None);
+    }
+
+    match usize::try_from(length) {
+        Ok(length) if length <= max => Ok(Some(length)),
+        _ => Err(not_resp(reply)),
     }
 }
 
-fn garbage(bytes: &[u8]) -> Garbage {
-    let start = String::from_utf8_lossy(&bytes[..bytes.len().min(60)]).into_owned();
+fn not_resp(bytes: &[u8]) -> Garbage {
+    let start = String::from_utf8_lossy(&bytes[..bytes.len().min(QUOTED_BYTES)]).into_owned();
     Garbage(format!("what came back is not Redis' protocol: {start:?}"))
 }
 
@@ -255,7 +295,7 @@ mod tests {
 
     #[test]
     fn a_line_without_end_is_garbage_and_does_not_fill_memory() {
-        let mut wire = vec![b'a'; LONGEST_LINE];
+        let mut wire = vec![b'a'; MAX_LINE_BYTES];
         wire[0] = b'+';
         assert!(parse(&wire).is_err());
     }

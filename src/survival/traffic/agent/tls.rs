@@ -10,70 +10,101 @@ use tokio_rustls::rustls::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor,
     },
-    crypto::WebPkiSupportedAlgorithms,
+    crypto::{KeyProvider, WebPkiSupportedAlgorithms},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject as _},
     server::ParsedCertificate,
     sign::{CertifiedKey, SingleCertAndKey},
 };
 
-/// The configuration for one connection. Errors never quote PEM text.
+/// Builds the configuration for one connection. Errors never quote PEM text.
 pub(super) fn client_config(tls: &TlsSettings) -> Result<ClientConfig, String> {
-    let (trusted, mut roots) = (certificates(&tls.trust.authority), RootCertStore::empty());
+    let trusted = parse_certificates(&tls.trust.authority);
+    let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(trusted.iter().cloned());
     if roots.is_empty() && tls.verify != Verify::Nothing {
         return Err("there is no readable CA certificate for TLS".into());
     }
+
     let provider = crate::base::tls::provider();
-    let (algorithms, keys) = (provider.signature_verification_algorithms, provider.key_provider);
+    let algorithms = provider.signature_verification_algorithms;
+    let key_provider = provider.key_provider;
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?;
+
     let builder = match tls.verify {
         Verify::Full => builder.with_root_certificates(roots),
-        verify => builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyHostName {
-            verify,
-            trusted,
-            roots,
-            algorithms,
-        })),
-    };
-    let mut config = match &tls.identity {
-        None => builder.with_no_client_auth(),
-        Some((chain, key)) => {
-            let key = PrivateKeyDer::from_pem_slice(key.as_bytes())
-                .map_err(|_| "the TLS client key is not an unencrypted PEM key")?;
-            let key = keys
-                .load_private_key(key)
-                .map_err(|error| format!("the TLS client key cannot be used: {error}"))?;
-            // `with_client_auth_cert` refuses X.509 v1, which Redis accepts.
-            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(
-                certificates(chain),
-                key,
-            ))))
+        verify => {
+            let verifier = AnyHostNameVerifier { verify, trusted, roots, algorithms };
+            builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
         }
     };
-    // Each connection is judged by the certificate that the server has now.
+
+    let mut config = match &tls.identity {
+        None => builder.with_no_client_auth(),
+        Some((chain_pem, key_pem)) => {
+            let identity = load_identity(chain_pem, key_pem, key_provider)?;
+            // `with_client_auth_cert` refuses X.509 v1, which Redis accepts.
+            builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity)))
+        }
+    };
+
+    // Each connection must verify the certificate that the server has now.
     config.resumption = Resumption::disabled();
     Ok(config)
 }
 
-/// The readable certificates of a bundle: a placeholder in one Secret must not hide the others.
-fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
+/// Loads the client's certificate chain and private key.
+fn load_identity(
+    chain_pem: &str,
+    key_pem: &str,
+    key_provider: &dyn KeyProvider,
+) -> Result<CertifiedKey, String> {
+    let key = PrivateKeyDer::from_pem_slice(key_pem.as_bytes())
+        .map_err(|_| "the TLS client key is not an unencrypted PEM key")?;
+    let signing_key = key_provider
+        .load_private_key(key)
+        .map_err(|error| format!("the TLS client key cannot be used: {error}"))?;
+    Ok(CertifiedKey::new(parse_certificates(chain_pem), signing_key))
+}
+
+/// Returns the certificates of a PEM bundle. Unreadable ones are skipped, so that a placeholder in
+/// one Secret does not hide the others.
+fn parse_certificates(pem: &str) -> Vec<CertificateDer<'static>> {
     pem.split_inclusive("-----END CERTIFICATE-----")
-        .filter_map(|one| CertificateDer::from_pem_slice(one.as_bytes()).ok())
+        .filter_map(|block| CertificateDer::from_pem_slice(block.as_bytes()).ok())
         .collect()
 }
 
-/// Verifies a server that is reached by its IP address.
+/// A verifier that ignores the host name, for a server that is reached by its IP address.
 #[derive(Debug)]
-struct AnyHostName {
+struct AnyHostNameVerifier {
     verify: Verify,
     trusted: Vec<CertificateDer<'static>>,
     roots: RootCertStore,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl ServerCertVerifier for AnyHostName {
+impl AnyHostNameVerifier {
+    /// Checks that the chain leads from the certificate to one of the trusted CAs.
+    fn verify_chain(
+        &self,
+        certificate: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        let algorithms = self.algorithms.all;
+        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, chain, now, algorithms)
+    }
+
+    /// Whether this very certificate is in the trusted bundle.
+    fn is_trusted(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.trusted.iter().any(|trusted| trusted[..] == certificate[..])
+    }
+}
+
+impl ServerCertVerifier for AnyHostNameVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -85,25 +116,16 @@ impl ServerCertVerifier for AnyHostName {
         if self.verify == Verify::Nothing {
             return Ok(ServerCertVerified::assertion());
         }
-        let signed = ParsedCertificate::try_from(certificate).and_then(|parsed| {
-            verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                &self.roots,
-                chain,
-                now,
-                self.algorithms.all,
-            )
-        });
-        match signed {
+
+        match self.verify_chain(certificate, chain, now) {
+            Ok(()) => Ok(ServerCertVerified::assertion()),
             Err(expired @ Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
                 Err(expired)
             }
             // Unlike OpenSSL, rustls refuses X.509 v1 and `CA:TRUE` for a server. They pass if the
             // certificate itself is trusted.
-            Err(error) if !self.trusted.iter().any(|trusted| trusted[..] == certificate[..]) => {
-                Err(error)
-            }
-            _ => Ok(ServerCertVerified::assertion()),
+            Err(_) if self.is_trusted(certificate) => Ok(ServerCertVerified::assertion()),
+            Err(error) => Err(error),
         }
     }
 
@@ -116,20 +138,27 @@ impl ServerCertVerifier for AnyHostName {
         // rustls reads the key of an X.509 v1 certificate only as that of a trust anchor.
         let mut store = RootCertStore::empty();
         store.add(certificate.clone())?;
-        let key =
-            store.roots.first().and_then(|anchor| public_key(&anchor.subject_public_key_info));
-        let (kind, key) = key.ok_or(CertificateError::BadEncoding)?;
-        let of_scheme =
-            self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == signed.scheme);
-        let is_valid = of_scheme.flat_map(|(_, algorithms)| *algorithms).any(|algorithm| {
-            algorithm.public_key_alg_id().as_ref() == kind
-                && algorithm.verify_signature(key, message, signed.signature()).is_ok()
-        });
-        if is_valid {
-            Ok(HandshakeSignatureValid::assertion())
-        } else {
-            Err(CertificateError::BadSignature.into())
+        let public_key = store
+            .roots
+            .first()
+            .and_then(|anchor| parse_public_key(&anchor.subject_public_key_info))
+            .ok_or(CertificateError::BadEncoding)?;
+
+        let candidates = self
+            .algorithms
+            .mapping
+            .iter()
+            .filter(|(scheme, _)| *scheme == signed.scheme)
+            .flat_map(|(_, algorithms)| *algorithms);
+        for algorithm in candidates {
+            let fits_key = algorithm.public_key_alg_id().as_ref() == public_key.algorithm_id;
+            if fits_key
+                && algorithm.verify_signature(public_key.key, message, signed.signature()).is_ok()
+            {
+                return Ok(HandshakeSignatureValid::assertion());
+            }
         }
+        Err(CertificateError::BadSignature.into())
     }
 
     fn verify_tls13_signature(
@@ -146,14 +175,23 @@ impl ServerCertVerifier for AnyHostName {
     }
 }
 
-/// The algorithm and the key in the content of a `SubjectPublicKeyInfo`.
-fn public_key(info: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (algorithm, rest) = der_element(info)?;
-    Some((algorithm, der_element(rest)?.0.strip_prefix(&[0])?))
+struct PublicKeyInfo<'a> {
+    algorithm_id: &'a [u8],
+    key: &'a [u8],
 }
 
-/// The content of the first DER element, and what follows it.
-fn der_element(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+/// Parses the content of a DER `SubjectPublicKeyInfo`.
+fn parse_public_key(info: &[u8]) -> Option<PublicKeyInfo<'_>> {
+    let (algorithm_id, rest) = split_der_element(info)?;
+    let (bit_string, _) = split_der_element(rest)?;
+    // The first byte of a bit string is its number of unused bits.
+    let key = bit_string.strip_prefix(&[0])?;
+    Some(PublicKeyInfo { algorithm_id, key })
+}
+
+/// Returns the content of the first DER element, and the bytes that follow the element.
+fn split_der_element(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    // After the tag comes a length below 0x80, or 0x81 and one length byte, or 0x82 and two.
     match bytes {
         [_, length @ 0..=0x7f, rest @ ..] | [_, 0x81, length, rest @ ..] => {
             rest.split_at_checked(usize::from(*length))

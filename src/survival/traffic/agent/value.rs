@@ -1,9 +1,21 @@
-//! Values that say who wrote them: seed, number and a checksum over both, so that a foreign or cut
-//! value is known as such.
+//! Generates values that identify the write that stored them.
+//!
+//! A value contains a token with the workload's seed, the write's number and a checksum of both.
+//! A foreign or truncated value can therefore be recognised.
 
 use sha2::{Digest, Sha256};
 
-/// The token of a write: unique by seed and number, with a checksum over both.
+/// 2^64 divided by the golden ratio. Multiplying by it scatters consecutive numbers.
+pub(super) const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The parameters of the linear congruential generator that produces the padding.
+const LCG_MULTIPLIER: u64 = 6_364_136_223_846_793_005;
+const LCG_INCREMENT: u64 = 1_442_695_040_888_963_407;
+
+/// The number of padding letters that are generated for a value. Longer padding repeats them.
+const UNIQUE_PADDING_BYTES: usize = 1024;
+
+/// Returns the token of a write: `<seed>.<number>.<checksum>`.
 pub(crate) fn token(seed: u64, number: u64) -> String {
     let digest = Sha256::digest(format!("{seed:016x}.{number}"));
     format!(
@@ -12,35 +24,40 @@ pub(crate) fn token(seed: u64, number: u64) -> String {
     )
 }
 
-/// Letters of a value that are its own; longer ones repeat them.
-const OWN: usize = 1024;
+/// Returns the template with `{}` replaced by the write's token, padded to `length` bytes with
+/// letters that differ from write to write.
+pub(crate) fn value(template: &str, seed: u64, number: u64, length: usize) -> Vec<u8> {
+    let mut bytes = template.replace("{}", &token(seed, number)).into_bytes();
+    let padding_start = bytes.len();
 
-/// A value from a template whose `{}` is the token, filled up to `bytes` with letters that differ
-/// from write to write.
-pub(crate) fn value(template: &str, seed: u64, number: u64, bytes: usize) -> Vec<u8> {
-    let mut value = template.replace("{}", &token(seed, number)).into_bytes();
-    let letters = value.len();
-    // By a linear congruence, eight at a time: cheap, and nothing that a server could store once
-    // for all.
-    let mut state = seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    while value.len() < bytes.min(letters + OWN) {
-        state =
-            state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-        let eight =
-            ((state ^ state >> 32) & 0x0f0f_0f0f_0f0f_0f0f) + u64::from_ne_bytes(*b"aaaaaaaa");
-        value.extend_from_slice(&eight.to_ne_bytes()[..(bytes - value.len()).min(8)]);
+    // Pseudo-random letters are cheap to make, and a server cannot store them once for all values.
+    let mut state = seed ^ number.wrapping_mul(HASH_MULTIPLIER);
+    while bytes.len() < length.min(padding_start + UNIQUE_PADDING_BYTES) {
+        state = state.wrapping_mul(LCG_MULTIPLIER).wrapping_add(LCG_INCREMENT);
+        let letters = eight_letters(state);
+        let count = letters.len().min(length - bytes.len());
+        bytes.extend_from_slice(&letters[..count]);
     }
-    while value.len() < bytes {
-        value.extend_from_within(letters..letters + OWN.min(bytes - value.len()));
+
+    while bytes.len() < length {
+        let count = UNIQUE_PADDING_BYTES.min(length - bytes.len());
+        bytes.extend_from_within(padding_start..padding_start + count);
     }
-    value
+    bytes
 }
 
-/// The number of the write of this seed that `text` holds, if it holds one and its checksum is
-/// right.
+/// Turns a state of the generator into eight letters from `a` to `p`.
+fn eight_letters(state: u64) -> [u8; 8] {
+    let mixed = state ^ (state >> 32);
+    let low_half_of_each_byte = mixed & 0x0f0f_0f0f_0f0f_0f0f;
+    (low_half_of_each_byte + u64::from_ne_bytes(*b"aaaaaaaa")).to_ne_bytes()
+}
+
+/// Returns the number of the write whose token is in `text`. Returns `None` if `text` has no token
+/// with this seed, or if the checksum is wrong.
 pub(crate) fn number_in(text: &str, seed: u64) -> Option<u64> {
-    let after = text.split_once(&format!("{seed:016x}."))?.1;
-    let digits = after.split_once('.')?.0;
+    let (_, after_seed) = text.split_once(&format!("{seed:016x}."))?;
+    let (digits, _) = after_seed.split_once('.')?;
     let number = digits.parse().ok()?;
     text.contains(&token(seed, number)).then_some(number)
 }

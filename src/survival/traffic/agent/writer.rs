@@ -1,10 +1,11 @@
-//! Carries out a workload: writers side by side, each with its own keys, until stopped or counted
-//! out. A writer takes its places in turn, sends one write at a time, and reports the fate of each
-//! before the next.
+//! Runs a workload with concurrent writers, until it is stopped or reaches its count.
+//!
+//! Each writer has its own keys and uses the workload's key patterns in turn. It sends one write at
+//! a time, and reports the result before it sends the next.
 
 use super::{
     Clock, answer_of,
-    connection::Connection,
+    connection::{Connection, Lost},
     discovery::connect,
     ended,
     output::{OutputClosed, Sink},
@@ -28,322 +29,423 @@ use tokio::{
     time::{Interval, MissedTickBehavior, interval},
 };
 
-/// The consumer group that stream writers make.
+/// The consumer group that stream writers create.
 const GROUP: &str = "workers";
-/// A writer's breath after a write that was not acknowledged: an outage is measured to this grain,
-/// and a dead port is not hammered.
-const BREATH: Duration = Duration::from_millis(5);
-/// The same where each attempt costs the servers more than a refusal, a TLS handshake or a
-/// Sentinel's answer: they need their time to recover.
-const DEEP_BREATH: Duration = Duration::from_millis(50);
+/// The pause after a write that was not acknowledged. It keeps a writer from hammering a dead port,
+/// and is the precision to which an outage is measured.
+const BACKOFF: Duration = Duration::from_millis(5);
+/// The same pause if each attempt costs a TLS handshake or a search for the master. The servers
+/// need their time to recover.
+const LONG_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Runs the plan; returns when every writer has ended and every record has been said.
+/// The number of writes in one cycle on a stream. The first four steps add entries.
+const STEPS_PER_CYCLE: usize = 6;
+const DELIVER_STEP: usize = 4;
+const ACKNOWLEDGE_STEP: usize = 5;
+
+/// Runs the workload. Returns when every writer has ended and has sent all its records.
 pub(super) async fn run(
     plan: WritePlan,
     sink: &Sink,
     clock: Clock,
     stopped: watch::Receiver<bool>,
 ) -> Result<(), OutputClosed> {
-    // A key belongs to one writer, so that the order of its writes is the order of their answers.
-    let writers =
-        plan.keys.map_or(u64::from(plan.writers), |keys| keys.min(u64::from(plan.writers))).max(1);
+    // Each key belongs to one writer, so that its writes are applied in the order of their replies.
+    // There can therefore be no more writers than keys.
+    let max_writers = plan.keys.unwrap_or(u64::MAX);
+    let writer_count = u64::from(plan.writers).min(max_writers).max(1);
+
     let plan = Arc::new(plan);
-    let connections = Arc::new(AtomicU64::new(0));
-    let mut running = JoinSet::new();
-    for number in 0..writers {
-        let writer = Writer::new(
+    let next_connection_id = Arc::new(AtomicU64::new(0));
+    let mut tasks = JoinSet::new();
+    for index in 0..writer_count {
+        let writer = WorkloadWriter::new(
             Arc::clone(&plan),
-            number,
-            writers,
-            Arc::clone(&connections),
+            index,
+            writer_count,
+            Arc::clone(&next_connection_id),
             sink.clone(),
             clock,
         );
-        running.spawn(writer.run(stopped.clone()));
+        tasks.spawn(writer.run(stopped.clone()));
     }
-    ended(running, "a writer", sink).await
+
+    ended(tasks, "a writer", sink).await
 }
 
-struct Writer {
+struct WorkloadWriter {
     plan: Arc<WritePlan>,
-    number: u64,
-    writers: u64,
+    /// This writer's position among the `writer_count` writers.
+    index: u64,
+    writer_count: u64,
     sink: Sink,
     clock: Clock,
-    /// By database, each with its number.
-    connections: HashMap<u32, (Connection, u64)>,
-    numbers: Arc<AtomicU64>,
-    streams: HashMap<(u32, String), Stream>,
-    breath: Interval,
-    pace: Option<Interval>,
+    /// The open connections, by database.
+    connections: HashMap<u32, NumberedConnection>,
+    /// A counter that all writers of the workload share.
+    next_connection_id: Arc<AtomicU64>,
+    /// The streams that this writer has used, by database and key.
+    streams: HashMap<(u32, String), StreamProgress>,
+    backoff: Interval,
+    /// `None` if the workload has no rate limit.
+    rate_limiter: Option<Interval>,
 }
 
-/// What the writer knows of one of its streams.
-#[derive(Default)]
-struct Stream {
-    has_group: bool,
-    step: usize,
-    delivered: Vec<EntryId>,
+/// A connection, and the id by which records refer to it.
+struct NumberedConnection {
+    id: u64,
+    connection: Connection,
 }
 
 /// A write that is about to be sent.
-struct Next {
+struct PendingWrite {
     kind: WriteKind,
     args: Vec<Vec<u8>>,
 }
 
-impl Writer {
+impl WorkloadWriter {
     fn new(
         plan: Arc<WritePlan>,
-        number: u64,
-        writers: u64,
-        numbers: Arc<AtomicU64>,
+        index: u64,
+        writer_count: u64,
+        next_connection_id: Arc<AtomicU64>,
         sink: Sink,
         clock: Clock,
     ) -> Self {
-        let is_costly = plan.address.tls.is_some() || plan.address.route.is_some();
-        let mut breath = interval(if is_costly { DEEP_BREATH } else { BREATH });
-        breath.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let pace = plan.per_second.filter(|rate| *rate > 0.0).map(|rate| {
-            #[expect(clippy::cast_precision_loss, reason = "there are never so many writers")]
-            let mut pace = interval(Duration::from_secs_f64(writers as f64 / rate));
-            pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            pace
-        });
-        let (connections, streams) = (HashMap::new(), HashMap::new());
-        Self { plan, number, writers, sink, clock, connections, numbers, streams, breath, pace }
+        let connecting_is_costly = plan.address.tls.is_some() || plan.address.route.is_some();
+        let backoff = steady_interval(if connecting_is_costly { LONG_BACKOFF } else { BACKOFF });
+
+        let rate_limiter = match plan.per_second {
+            Some(rate) if rate > 0.0 => {
+                #[expect(clippy::cast_precision_loss, reason = "there are never so many writers")]
+                let seconds_per_write = writer_count as f64 / rate;
+                Some(steady_interval(Duration::from_secs_f64(seconds_per_write)))
+            }
+            _ => None,
+        };
+
+        Self {
+            plan,
+            index,
+            writer_count,
+            sink,
+            clock,
+            connections: HashMap::new(),
+            next_connection_id,
+            streams: HashMap::new(),
+            backoff,
+            rate_limiter,
+        }
     }
 
     async fn run(mut self, mut stopped: watch::Receiver<bool>) -> Result<(), OutputClosed> {
         let plan = Arc::clone(&self.plan);
-        let places = u64::try_from(plan.places.len()).unwrap_or(u64::MAX).max(1);
+        let place_count = u64::try_from(plan.places.len()).unwrap_or(u64::MAX).max(1);
+
         for step in 0.. {
-            let write = step * self.writers + self.number;
-            if plan.count.is_some_and(|count| write >= count) || *stopped.borrow() {
+            // The writers interleave their numbers, so that each is unique in the workload.
+            let write_number = step * self.writer_count + self.index;
+            let has_reached_count = plan.count.is_some_and(|count| write_number >= count);
+            if has_reached_count || *stopped.borrow() {
                 break;
             }
-            if let Some(pace) = &mut self.pace {
+
+            if let Some(rate_limiter) = &mut self.rate_limiter {
                 tokio::select! {
-                    _ = pace.tick() => {}
-                    // A driver that is gone drops the other end; then the whole agent ends.
+                    _ = rate_limiter.tick() => {}
+                    // This also fires if the driver is gone, and then the whole agent exits.
                     _ = stopped.changed() => break,
                 }
             }
-            let Some(place) =
-                usize::try_from(step % places).ok().and_then(|place| plan.places.get(place))
-            else {
-                break;
-            };
-            let acknowledged = self.write(write, place, step / places).await?;
-            if !acknowledged {
-                self.breath.reset();
-                self.breath.tick().await;
+
+            // A round is one write to each key pattern.
+            let round = step / place_count;
+            let Ok(place_index) = usize::try_from(step % place_count) else { break };
+            let Some(place) = plan.places.get(place_index) else { break };
+
+            let is_acknowledged = self.write(write_number, place, round).await?;
+            if !is_acknowledged {
+                self.backoff.reset();
+                self.backoff.tick().await;
             }
         }
         Ok(())
     }
 
-    /// Sends one write and reports its fate; whether it was acknowledged.
-    async fn write(&mut self, write: u64, place: &Place, round: u64) -> Result<bool, OutputClosed> {
-        let to_stream = self.plan.streams && (!self.plan.strings || round % 2 == 1);
-        let key = self.key(place, round, to_stream);
-        let next = self.next(write, place.db, &key, to_stream);
+    /// Sends one write and reports its result. Returns whether it was acknowledged.
+    async fn write(
+        &mut self,
+        number: u64,
+        place: &Place,
+        round: u64,
+    ) -> Result<bool, OutputClosed> {
+        let db = place.db;
+        let key = self.key(place, round);
+        let value =
+            value::value(&self.plan.template, self.plan.seed, number, self.plan.value_bytes);
+        let is_stream = self.is_stream_round(round);
+        let pending = if is_stream {
+            self.stream_progress(db, &key).next_write(&key, value)
+        } else {
+            let kind = WriteKind::Set { content: Content::of(&value) };
+            PendingWrite { kind, args: vec![b"SET".to_vec(), key.as_bytes().to_vec(), value] }
+        };
+
         let sent_ns = self.clock.now();
-        let (answer, connection) = self.send(place.db, &next.args).await?;
+        let (answer, connection_id) = self.send(db, &pending.args).await?;
         let answered_ns = self.clock.now();
-        let (kind, fate) = fate_of(next.kind, answer);
-        if to_stream {
-            self.learn(place.db, &key, &kind, &fate);
+
+        let (kind, fate) = interpret_answer(pending.kind, answer);
+        if is_stream {
+            self.stream_progress(db, &key).update(&kind, &fate);
         }
-        if matches!(fate, Fate::Unknown { .. }) || is_moved(&fate) {
-            self.connections.remove(&place.db);
+        if must_reconnect(&fate) {
+            self.connections.remove(&db);
         }
-        let acknowledged = fate == Fate::Acknowledged;
-        let writer = u32::try_from(self.number).unwrap_or(u32::MAX);
+
+        let is_acknowledged = fate == Fate::Acknowledged;
         let written = Written {
-            write,
-            writer,
-            db: place.db,
+            write: number,
+            writer: u32::try_from(self.index).unwrap_or(u32::MAX),
+            db,
             key,
             kind,
             fate,
             sent_ns,
             answered_ns,
-            connection,
+            connection: connection_id,
         };
         self.sink.say(What::Written(written)).await?;
-        Ok(acknowledged)
+        Ok(is_acknowledged)
     }
 
-    /// The key of this round: a new one each time, or one of the writer's own in turn. Streams are
-    /// few, so that each gets many entries.
-    fn key(&self, place: &Place, round: u64, stream: bool) -> String {
-        let keys = self.plan.keys.or(stream.then_some(self.writers));
-        let turn = keys.map_or(round, |keys| {
-            let own = (keys.saturating_sub(self.number)).div_ceil(self.writers).max(1);
-            // In a mixed workload each kind sees every other round only.
-            let round = if self.plan.strings && self.plan.streams { round / 2 } else { round };
-            round % own
-        });
-        let number = turn * self.writers + self.number;
-        let key = place.key.replace("{}", &number.to_string());
-        if stream && self.plan.strings { key + ":stream" } else { key }
+    /// Whether this round writes to streams. A mixed workload does so in every other round.
+    fn is_stream_round(&self, round: u64) -> bool {
+        self.plan.streams && (!self.plan.strings || round % 2 == 1)
     }
 
-    /// A string; or of a stream a group first, then in turn four entries, a delivery of three of
-    /// them, and the acknowledgement of two: so some entries are pending and some not yet delivered
-    /// at any time.
-    fn next(&mut self, write: u64, db: u32, key: &str, to_stream: bool) -> Next {
-        let value = value::value(&self.plan.template, self.plan.seed, write, self.plan.value_bytes);
-        if !to_stream {
-            return Next {
-                kind: WriteKind::Set { content: Content::of(&value) },
-                args: vec![b"SET".to_vec(), key.into(), value],
-            };
-        }
-        let stream = self.streams.entry((db, key.to_owned())).or_default();
-        let group = GROUP.to_owned();
-        let words = |words: &[&str]| words.iter().map(|word| word.as_bytes().to_vec()).collect();
-        if !stream.has_group {
-            return Next {
-                kind: WriteKind::Group { group },
-                args: words(&["XGROUP", "CREATE", key, GROUP, "0", "MKSTREAM"]),
-            };
-        }
-        let step = stream.step;
-        stream.step = (step + 1) % 6;
-        if step == 4 {
-            let args =
-                words(&["XREADGROUP", "GROUP", GROUP, "worker", "COUNT", "3", "STREAMS", key, ">"]);
-            return Next { kind: WriteKind::Deliver { group, entries: Vec::new() }, args };
-        }
-        if step == 5 && !stream.delivered.is_empty() {
-            let entries: Vec<EntryId> = stream.delivered.drain(..).take(2).collect();
-            let mut args: Vec<Vec<u8>> = words(&["XACK", key, GROUP]);
-            args.extend(entries.iter().map(|entry| entry.to_string().into_bytes()));
-            return Next { kind: WriteKind::Acknowledge { group, entries }, args };
-        }
-        let mut args: Vec<Vec<u8>> = words(&["XADD", key, "*", "value"]);
-        args.push(value.clone());
-        Next { kind: WriteKind::Add { content: Content::of(&value), entry: None }, args }
-    }
+    /// Returns the key to write in this round. If the number of keys is limited, the writer cycles
+    /// through its share of them. Otherwise each round has a new key.
+    fn key(&self, place: &Place, round: u64) -> String {
+        let is_stream = self.is_stream_round(round);
+        let is_mixed = self.plan.strings && self.plan.streams;
+        let key_limit = match self.plan.keys {
+            // There is one stream per writer, so that each gets many entries.
+            None if is_stream => Some(self.writer_count),
+            limit => limit,
+        };
 
-    fn learn(&mut self, db: u32, key: &str, kind: &WriteKind, fate: &Fate) {
-        let stream = self.streams.entry((db, key.to_owned())).or_default();
-        match (kind, fate) {
-            (WriteKind::Group { .. }, Fate::Acknowledged) => stream.has_group = true,
-            // An earlier attempt whose fate was unknown did make it.
-            (WriteKind::Group { .. }, Fate::Refused { reason })
-                if reason.starts_with("BUSYGROUP") =>
-            {
-                stream.has_group = true;
+        let own_key_index = match key_limit {
+            Some(limit) => {
+                let own_keys = limit.saturating_sub(self.index).div_ceil(self.writer_count).max(1);
+                // In a mixed workload, each data type gets only every other round.
+                let round_of_type = if is_mixed { round / 2 } else { round };
+                round_of_type % own_keys
             }
-            // The data is gone, so the group is made again.
-            (_, Fate::Refused { reason }) if reason.starts_with("NOGROUP") => {
-                *stream = Stream::default();
-            }
-            (WriteKind::Deliver { entries, .. }, Fate::Acknowledged) => {
-                stream.delivered.clone_from(entries);
-            }
-            _ => {}
-        }
+            None => round,
+        };
+
+        let key_number = own_key_index * self.writer_count + self.index;
+        let key = place.key.replace("{}", &key_number.to_string());
+        if is_stream && is_mixed { key + ":stream" } else { key }
     }
 
-    /// Sends a command over the writer's connection to the database, which is recreated where there
-    /// is none or it has ended.
+    fn stream_progress(&mut self, db: u32, key: &str) -> &mut StreamProgress {
+        self.streams.entry((db, key.to_owned())).or_default()
+    }
+
+    /// Sends a command on the writer's connection to the database, and connects first if there is
+    /// no usable one. Returns the answer and the connection's id, which is `None` if connecting
+    /// failed.
     async fn send(
         &mut self,
         db: u32,
         args: &[Vec<u8>],
     ) -> Result<(Answer, Option<u64>), OutputClosed> {
-        let mut open = self.connections.remove(&db);
-        if open.as_mut().is_some_and(|(connection, _)| connection.is_stale()) {
-            open = None;
-        }
-        let (mut connection, number) = match open {
+        let mut open = match self.take_usable_connection(db) {
             Some(open) => open,
-            None => {
-                let address = Address { db, ..self.plan.address.clone() };
-                let connection = match connect(&address, self.plan.limits).await {
-                    Ok(connection) => connection,
-                    Err(lost) => return Ok((answer_of(Err(lost)), None)),
-                };
-                let number = self.numbers.fetch_add(1, Ordering::Relaxed);
-                let (peer, run_id) = (connection.peer.to_string(), connection.run_id.clone());
-                self.sink
-                    .say(What::Connected {
-                        connection: number,
-                        peer,
-                        run_id,
-                        at_ns: self.clock.now(),
-                    })
-                    .await?;
-                (connection, number)
-            }
+            None => match self.open_connection(db).await {
+                Ok(open) => {
+                    self.report_connected(&open).await?;
+                    open
+                }
+                Err(error) => return Ok((answer_of(Err(error)), None)),
+            },
         };
-        let reply = connection.command(args).await;
-        // Nothing more may be sent on a connection that broke, even where the write itself never
-        // left.
+
+        let connection_id = open.id;
+        let reply = open.connection.command(args).await;
+        // A connection that broke must not be used again, even if this write was never sent.
         if reply.is_ok() {
-            self.connections.insert(db, (connection, number));
+            self.connections.insert(db, open);
         }
-        Ok((answer_of(reply), Some(number)))
+        Ok((answer_of(reply), Some(connection_id)))
+    }
+
+    fn take_usable_connection(&mut self, db: u32) -> Option<NumberedConnection> {
+        let mut open = self.connections.remove(&db)?;
+        if open.connection.is_stale() { None } else { Some(open) }
+    }
+
+    async fn open_connection(&self, db: u32) -> Result<NumberedConnection, Lost> {
+        let address = Address { db, ..self.plan.address.clone() };
+        let connection = connect(&address, self.plan.limits).await?;
+        let id = self.next_connection_id.fetch_add(1, Ordering::Relaxed);
+        Ok(NumberedConnection { id, connection })
+    }
+
+    async fn report_connected(&self, open: &NumberedConnection) -> Result<(), OutputClosed> {
+        let record = What::Connected {
+            connection: open.id,
+            peer: open.connection.peer.to_string(),
+            run_id: open.connection.run_id.clone(),
+            at_ns: self.clock.now(),
+        };
+        self.sink.say(record).await
     }
 }
 
-/// The server became a replica, or lost its replicas, its slot or its cluster: a client looks for
-/// the master again.
-fn is_moved(fate: &Fate) -> bool {
-    matches!(fate, Fate::Refused { reason } if ["READONLY", "MASTERDOWN", "NOREPLICAS", "MOVED", "CLUSTERDOWN"].iter().any(|word| reason.starts_with(word)))
+/// A writer's position in its cycle of commands on one stream.
+#[derive(Default)]
+struct StreamProgress {
+    has_group: bool,
+    step: usize,
+    /// The entries of the last delivery, until the step that acknowledges some of them.
+    delivered: Vec<EntryId>,
 }
 
-/// Only the reply that the command must give acknowledges it.
-fn fate_of(kind: WriteKind, answer: Answer) -> (WriteKind, Fate) {
-    let value = match answer {
+impl StreamProgress {
+    /// Returns the next write to the stream.
+    ///
+    /// The first write creates the consumer group. After that, each cycle adds four entries,
+    /// delivers three and acknowledges two. So at any time, some entries are pending and some are
+    /// not yet delivered.
+    fn next_write(&mut self, key: &str, value: Vec<u8>) -> PendingWrite {
+        let group = GROUP.to_owned();
+        if !self.has_group {
+            let args = to_args(&["XGROUP", "CREATE", key, GROUP, "0", "MKSTREAM"]);
+            return PendingWrite { kind: WriteKind::Group { group }, args };
+        }
+
+        let step = self.step;
+        self.step = (step + 1) % STEPS_PER_CYCLE;
+        match step {
+            DELIVER_STEP => {
+                let command =
+                    ["XREADGROUP", "GROUP", GROUP, "worker", "COUNT", "3", "STREAMS", key, ">"];
+                let kind = WriteKind::Deliver { group, entries: Vec::new() };
+                PendingWrite { kind, args: to_args(&command) }
+            }
+            ACKNOWLEDGE_STEP if !self.delivered.is_empty() => {
+                let entries: Vec<EntryId> = self.delivered.drain(..).take(2).collect();
+                let mut args = to_args(&["XACK", key, GROUP]);
+                args.extend(entries.iter().map(|entry| entry.to_string().into_bytes()));
+                PendingWrite { kind: WriteKind::Acknowledge { group, entries }, args }
+            }
+            _ => {
+                let kind = WriteKind::Add { content: Content::of(&value), entry: None };
+                let mut args = to_args(&["XADD", key, "*", "value"]);
+                args.push(value);
+                PendingWrite { kind, args }
+            }
+        }
+    }
+
+    /// Takes the result of a write to the stream into account.
+    fn update(&mut self, kind: &WriteKind, fate: &Fate) {
+        match (kind, fate) {
+            (WriteKind::Group { .. }, Fate::Acknowledged) => self.has_group = true,
+            // An earlier attempt with an unknown result did create the group.
+            (WriteKind::Group { .. }, Fate::Refused { reason })
+                if reason.starts_with("BUSYGROUP") =>
+            {
+                self.has_group = true;
+            }
+            // The data is gone, so the group must be created again.
+            (_, Fate::Refused { reason }) if reason.starts_with("NOGROUP") => {
+                *self = Self::default();
+            }
+            (WriteKind::Deliver { entries, .. }, Fate::Acknowledged) => {
+                self.delivered.clone_from(entries);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Returns an interval that does not try to catch up after a missed tick.
+fn steady_interval(period: Duration) -> Interval {
+    let mut ticks = interval(period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    ticks
+}
+
+fn to_args(words: &[&str]) -> Vec<Vec<u8>> {
+    words.iter().map(|word| word.as_bytes().to_vec()).collect()
+}
+
+/// Whether the writer must look for the master again after this result.
+fn must_reconnect(fate: &Fate) -> bool {
+    match fate {
+        Fate::Acknowledged => false,
+        Fate::Unknown { .. } => true,
+        // The server became a replica, or lost its replicas, its slot or its cluster.
+        Fate::Refused { reason } => {
+            ["READONLY", "MASTERDOWN", "NOREPLICAS", "MOVED", "CLUSTERDOWN"]
+                .iter()
+                .any(|code| reason.starts_with(code))
+        }
+    }
+}
+
+/// Decides the result of a write, and adds the entry ids from the reply to its `kind`. A write is
+/// only acknowledged by the exact reply that its command must give.
+fn interpret_answer(kind: WriteKind, answer: Answer) -> (WriteKind, Fate) {
+    let reply = match answer {
         Answer::Refused(reason) => return (kind, Fate::Refused { reason }),
         Answer::Unknown(reason) => return (kind, Fate::Unknown { reason }),
-        Answer::Value(value) => value,
+        Answer::Value(reply) => reply,
     };
-    let unexpected = |value: &Value| Fate::Unknown {
-        reason: format!("an answer that this command never gives: {value:?}"),
-    };
-    match (kind, value) {
-        (kind @ (WriteKind::Set { .. } | WriteKind::Group { .. }), Value::Status(ok))
-            if ok == "OK" =>
+
+    match (kind, &reply) {
+        (kind @ (WriteKind::Set { .. } | WriteKind::Group { .. }), Value::Status(status))
+            if status == "OK" =>
         {
             (kind, Fate::Acknowledged)
         }
         (WriteKind::Add { content, .. }, Value::Bytes(id)) => match id.text().parse() {
             Ok(entry) => (WriteKind::Add { content, entry: Some(entry) }, Fate::Acknowledged),
-            Err(_) => (WriteKind::Add { content, entry: None }, unexpected(&Value::Bytes(id))),
+            Err(_) => (WriteKind::Add { content, entry: None }, unexpected_reply(&reply)),
         },
-        (WriteKind::Deliver { group, .. }, value) => match delivered(&value) {
+        (WriteKind::Deliver { group, .. }, _) => match delivered_ids(&reply) {
             Some(entries) => (WriteKind::Deliver { group, entries }, Fate::Acknowledged),
-            None => (WriteKind::Deliver { group, entries: Vec::new() }, unexpected(&value)),
+            None => (WriteKind::Deliver { group, entries: Vec::new() }, unexpected_reply(&reply)),
         },
-        (WriteKind::Acknowledge { group, entries }, Value::Int(done)) => {
-            let fate = if usize::try_from(done).is_ok_and(|done| done == entries.len()) {
+        (WriteKind::Acknowledge { group, entries }, Value::Int(acked)) => {
+            let fate = if usize::try_from(*acked).is_ok_and(|acked| acked == entries.len()) {
                 Fate::Acknowledged
             } else {
-                Fate::Refused {
-                    reason: format!("{done} of {} entries were pending", entries.len()),
-                }
+                let reason = format!("{acked} of {} entries were pending", entries.len());
+                Fate::Refused { reason }
             };
             (WriteKind::Acknowledge { group, entries }, fate)
         }
-        (kind, value) => {
-            let fate = unexpected(&value);
-            (kind, fate)
-        }
+        (kind, _) => (kind, unexpected_reply(&reply)),
     }
 }
 
-/// The ids in the reply of XREADGROUP for one stream; nil is a delivery of nothing.
-fn delivered(value: &Value) -> Option<Vec<EntryId>> {
-    match value {
+fn unexpected_reply(reply: &Value) -> Fate {
+    Fate::Unknown { reason: format!("an answer that this command never gives: {reply:?}") }
+}
+
+/// Returns the entry ids in a reply to `XREADGROUP` for one stream. Nil is an empty delivery.
+/// Returns `None` if the reply is malformed.
+fn delivered_ids(reply: &Value) -> Option<Vec<EntryId>> {
+    match reply {
         Value::Nil => Some(Vec::new()),
         Value::Array(streams) => {
-            let entries = streams.first()?.array()?.get(1)?.array()?;
+            let key_and_entries = streams.first()?.array()?;
+            let entries = key_and_entries.get(1)?.array()?;
             entries.iter().map(entry_id).collect()
         }
         Value::Int(_) | Value::Status(_) | Value::Bytes(_) | Value::Error(_) => None,

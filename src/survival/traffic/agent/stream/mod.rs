@@ -1,5 +1,7 @@
-//! The bytes of one connection, with TLS or without, and whether any of them have left; it knows
-//! nothing of Redis.
+//! A TCP or TLS byte stream that counts the bytes it has really sent.
+//!
+//! The count shows whether a failed command can have reached the server. This module knows nothing
+//! about Redis.
 
 use super::{tls::client_config, wire::TlsSettings};
 use futures::FutureExt as _;
@@ -22,99 +24,104 @@ use tokio_rustls::{
     rustls::{self, CertificateError, pki_types::ServerName},
 };
 
-/// A connection over which bytes go both ways.
+/// A connected byte stream, with or without TLS.
 pub(super) struct Stream {
-    both: Box<dyn Both>,
-    left: Arc<AtomicU64>,
-    refused: bool,
+    io: Box<dyn DuplexIo>,
+    sent_bytes: Arc<AtomicU64>,
+    received_tls_alert: bool,
 }
 
-trait Both: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
-impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> Both for T {}
+trait DuplexIo: AsyncRead + AsyncWrite + Unpin + Send + Sync {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send + Sync> DuplexIo for T {}
 
 impl Stream {
-    /// Over a socket that is connected. With TLS it first makes sure whom it speaks to: `host`,
-    /// unless another name is to be expected. The error says why not; nothing but TLS' own first
-    /// words was sent then.
+    /// Wraps a connected socket. With `tls`, this does the handshake and verifies the server as
+    /// `host`, unless the settings have another name. After an error, nothing but handshake
+    /// messages has been sent.
     pub(super) async fn over(
         socket: TcpStream,
         tls: Option<&TlsSettings>,
         host: &str,
     ) -> Result<Self, String> {
-        let left = Arc::new(AtomicU64::new(0));
-        let socket = Counted { socket, left: Arc::clone(&left) };
-        let both: Box<dyn Both> = match tls {
+        let sent_bytes = Arc::new(AtomicU64::new(0));
+        let socket = CountingSocket { socket, sent_bytes: Arc::clone(&sent_bytes) };
+
+        let io: Box<dyn DuplexIo> = match tls {
             None => Box::new(socket),
-            Some(tls) => {
-                let name = tls.trust.name.as_deref().unwrap_or(host);
-                let server = ServerName::try_from(name.to_owned())
-                    .map_err(|_| format!("{name:?} is no name that a certificate could have"))?;
-                let connector = TlsConnector::from(Arc::new(client_config(tls)?));
-                Box::new(
-                    connector
-                        .connect(server, socket)
-                        .await
-                        .map_err(|error| refusal(&error, name))?,
-                )
-            }
+            Some(tls) => Box::new(start_tls(socket, tls, host).await?),
         };
-        Ok(Self { both, left, refused: false })
+        Ok(Self { io, sent_bytes, received_tls_alert: false })
     }
 
     pub(super) fn into_inner(self) -> impl AsyncRead + AsyncWrite + Unpin + Send + 'static {
-        self.both
+        self.io
     }
 
-    /// How many bytes have left so far, those of TLS itself among them.
+    /// Returns the number of bytes written to the socket so far, including those of TLS itself.
     pub(super) fn left(&self) -> u64 {
-        self.left.load(Ordering::Relaxed)
+        self.sent_bytes.load(Ordering::Relaxed)
     }
 
-    /// Sends all of it. After an error, or dropped on its way, the rest may wait within TLS and
-    /// would go with whatever is sent next.
+    /// Sends all bytes. If this fails or is cancelled, the rest may stay in the TLS buffer, and
+    /// would go out with the next call.
     pub(super) async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.both.write_all(bytes).await?;
-        self.both.flush().await
+        self.io.write_all(bytes).await?;
+        self.io.flush().await
     }
 
-    /// Adds what comes next; nothing where the other side has closed the connection, with a
-    /// farewell or without.
-    pub(super) async fn receive(&mut self, into: &mut Vec<u8>) -> io::Result<usize> {
-        let received = self.both.read_buf(into).await;
+    /// Appends the next bytes to `buffer` and returns their number. Returns 0 if the server has
+    /// closed the connection, with or without a TLS `close_notify`.
+    pub(super) async fn receive(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
+        let received = self.io.read_buf(buffer).await;
         match received {
+            Ok(length) => Ok(length),
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
             Err(error) => {
-                self.refused = matches!(cause(&error), Some(rustls::Error::AlertReceived(_)));
+                self.received_tls_alert =
+                    matches!(as_tls_error(&error), Some(rustls::Error::AlertReceived(_)));
                 Err(error)
             }
-            received => received,
         }
     }
 
-    /// Whether the other side has refused TLS after all. A client has shaken hands before the
-    /// server has looked at what it showed.
+    /// Whether the server rejected the TLS session after the handshake. A client finishes its
+    /// handshake before the server has checked the client's certificate.
     pub(super) fn is_refused(&self) -> bool {
-        self.refused
+        self.received_tls_alert
     }
 
-    /// Whether nothing has come that was not read: neither bytes nor an end.
+    /// Whether there is nothing to read: no data, and no end of the stream.
     pub(super) fn is_quiet(&mut self) -> bool {
-        // Through TLS, whose own messages are no words of the other side; and never put off in
-        // favour of other tasks.
-        unconstrained(self.both.read(&mut [0])).now_or_never().is_none()
+        // Read through TLS, so that its own messages do not count as data. `unconstrained` keeps
+        // tokio from postponing the read in favour of other tasks.
+        unconstrained(self.io.read(&mut [0])).now_or_never().is_none()
     }
 }
 
-fn cause(error: &io::Error) -> Option<&rustls::Error> {
+async fn start_tls(
+    socket: CountingSocket,
+    tls: &TlsSettings,
+    host: &str,
+) -> Result<tokio_rustls::client::TlsStream<CountingSocket>, String> {
+    let name = tls.trust.name.as_deref().unwrap_or(host);
+    let server_name = ServerName::try_from(name.to_owned())
+        .map_err(|_| format!("{name:?} is no name that a certificate could have"))?;
+
+    let connector = TlsConnector::from(Arc::new(client_config(tls)?));
+    let handshake = connector.connect(server_name, socket).await;
+    handshake.map_err(|error| describe_handshake_error(&error, name))
+}
+
+fn as_tls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
-/// What a client says of a server that it does not trust, before the reason.
+/// The start of the error message for a server whose certificate is not trusted.
 pub(in crate::survival::traffic) const DISTRUSTED: &str = "its certificate is not";
 
-/// Why a handshake came to nothing.
-fn refusal(error: &io::Error, name: &str) -> String {
-    let Some(cause) = cause(error) else {
+/// Explains why the TLS handshake with the server `name` failed.
+fn describe_handshake_error(error: &io::Error, name: &str) -> String {
+    let Some(tls_error) = as_tls_error(error) else {
         return match error.kind() {
             io::ErrorKind::UnexpectedEof => {
                 "the connection was closed during the TLS handshake".into()
@@ -122,8 +129,9 @@ fn refusal(error: &io::Error, name: &str) -> String {
             _ => format!("the connection broke during the TLS handshake: {error}"),
         };
     };
-    match cause {
-        // The second where an authority was recreated under the same name.
+
+    match tls_error {
+        // `BadSignature` occurs if the CA was recreated under the same name.
         rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
         ) => {
@@ -139,14 +147,14 @@ fn refusal(error: &io::Error, name: &str) -> String {
     }
 }
 
-/// A socket that counts what it has taken: TLS accepts bytes long before it sends them, so that
-/// only here can be seen whether one has left.
-struct Counted {
+/// A socket that counts the bytes written to it. TLS accepts bytes long before it sends them, so
+/// only the socket knows whether any were sent.
+struct CountingSocket {
     socket: TcpStream,
-    left: Arc<AtomicU64>,
+    sent_bytes: Arc<AtomicU64>,
 }
 
-impl AsyncRead for Counted {
+impl AsyncRead for CountingSocket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -156,17 +164,17 @@ impl AsyncRead for Counted {
     }
 }
 
-impl AsyncWrite for Counted {
+impl AsyncWrite for CountingSocket {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let taken = Pin::new(&mut self.socket).poll_write(context, bytes);
-        if let Poll::Ready(Ok(taken)) = taken {
-            self.left.fetch_add(taken as u64, Ordering::Relaxed);
+        let result = Pin::new(&mut self.socket).poll_write(context, bytes);
+        if let Poll::Ready(Ok(written)) = result {
+            self.sent_bytes.fetch_add(written as u64, Ordering::Relaxed);
         }
-        taken
+        result
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {

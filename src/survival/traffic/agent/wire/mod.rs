@@ -1,8 +1,10 @@
-//! The messages between a driver and its agent: one JSON object a line, both ways; nothing here
-//! does anything.
+//! The messages between the driver and the agent: one JSON object per line, in both directions.
 //!
-//! Each request has an id. Every record that answers it bears that id, and the last one is `done`:
-//! a stream that ends without it was cut.
+//! The driver is the harness, and the agent is the program in a client pod. This module only
+//! defines the messages.
+//!
+//! Each request has an id. Every record that answers the request carries that id, and the last
+//! record is `done`. If the output ends without `done`, it was cut off.
 
 mod question;
 mod reply;
@@ -14,10 +16,10 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, net::SocketAddr, time::Duration};
 pub use write::{EntryId, Fate, NotEntryId, WriteKind};
 
-/// The version of these messages; agent and driver must agree.
+/// The protocol version. The agent and the driver must have the same one.
 pub(crate) const PROTOCOL: u32 = 7;
 
-/// One line to the agent.
+/// One line that the driver sends to the agent.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Request {
     pub(crate) id: u64,
@@ -25,41 +27,43 @@ pub(crate) struct Request {
     pub(crate) op: Op,
 }
 
-/// What the agent is asked to do.
+/// An operation that the agent can run. Each variant lists the records that answer it.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "op", rename_all = "kebab-case")]
 pub(crate) enum Op {
-    /// Commands pipelined on a new connection: a `reply` for each, `done`.
+    /// Pipelines commands on a new connection. Answered by one `reply` per command, then `done`.
     Commands { address: Address, commands: Vec<Vec<Bytes>>, limits: Limits },
-    /// One command of a feature: an `outcome` for each connection, `done`.
+    /// Sends a command from a feature file. Answered by one `outcome` per connection, then `done`.
     Ask { address: Address, question: Question },
-    /// The same command over a range of numbers: `tally`, `done`.
+    /// Sends one command for each number in a range. Answered by `tally`, then `done`.
     Pipeline(Pipeline),
-    /// Writes or counts batches of keys: `tally`, `done`.
+    /// Writes or counts batches of keys. Answered by `tally`, then `done`.
     Fill(Fill),
-    /// Writes until stopped or counted out: `connected` and `written` as they happen, `done`.
+    /// Writes until it is stopped or reaches its count. Answered by `connected` and `written`
+    /// records as they happen, then `done`.
     Write(WritePlan),
-    /// Ends a `write`, a `hold`, an `observe` or a `relay`: `done`, and the ended request's own
-    /// `done` once it has said everything.
+    /// Stops the `write`, `hold`, `observe` or `relay` request with the id `of`. Answered by
+    /// `done`. The stopped request sends its own `done` after its last record.
     Stop { of: u64 },
-    /// What Redis has now: a `found` for each key, `done`.
+    /// Reads the current values of keys. Answered by one `found` per key, then `done`.
     ReadBack { address: Address, databases: Vec<Wanted>, limits: Limits },
-    /// Asks for replies and reads none: `held`, then `done` once stopped.
+    /// Sends commands without reading their replies, which fills the server's output buffer.
+    /// Answered by `held`, then by `done` when it is stopped.
     Hold { address: Address, bytes: u64, limits: Limits },
-    /// Looks at several servers repeatedly until stopped: an `observed` for each time that one
-    /// stood alike, a `published` for each word of a Sentinel, `done`.
+    /// Polls several servers until it is stopped. Answered by one `observed` per period in which a
+    /// server's state did not change, one `published` per Sentinel event, then `done`.
     Observe { servers: Vec<Server>, every_ms: u64, limits: Limits },
-    /// One HTTP/1.1 request: `http`, `done`.
+    /// Sends one HTTP/1.1 request. Answered by `http`, then `done`.
     Http(HttpCall),
-    /// Opens a connection for the driver's own bytes: `relaying`, a `received` for all that comes,
-    /// `done` once it is closed or stopped.
+    /// Opens a connection that carries the driver's own bytes. Answered by `relaying`, one
+    /// `received` per chunk from the server, then `done` when it is closed or stopped.
     Relay { address: Address, limits: Limits },
-    /// Sends bytes on the connection of that request, or closes this direction if there are none:
-    /// `done`.
+    /// Sends bytes on the connection that the request `relay` opened. Empty `bytes` close the
+    /// sending direction. Answered by `done`.
     Send { relay: u64, bytes: Bytes },
 }
 
-/// One line from the agent.
+/// One line that the agent sends to the driver.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) id: u64,
@@ -67,54 +71,57 @@ pub(crate) struct Record {
     pub(crate) what: What,
 }
 
-/// What a record says.
+/// The payload of a record.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(tag = "record", rename_all = "kebab-case")]
 pub(crate) enum What {
-    /// The agent is there; its monotonic clock was zero at `wall_unix_ns`.
+    /// The agent has started. Its monotonic clock was zero at `wall_unix_ns`.
     Hello { protocol: u32, wall_unix_ns: u64 },
-    /// What became of a command.
+    /// The result of one command of a `commands` request.
     Reply(Reply),
-    /// What became of a question on one connection.
+    /// The result of an `ask` request on one connection.
     Outcome { outcome: Outcome },
-    /// What became of a range of commands.
+    /// The result of a `pipeline` or `fill` request.
     Tally(Tally),
-    /// A writer has a new connection, which has shaken hands.
+    /// A writer has opened a new connection and completed the handshake.
     Connected { connection: u64, peer: String, run_id: Option<String>, at_ns: u64 },
-    /// A write has its fate.
+    /// A write was acknowledged or refused, or its result is unknown.
     Written(Written),
-    /// What is at a key.
+    /// One key of a `read-back` request.
     Found(Found),
-    /// So many bytes of replies are kept by the server; or why it is fewer.
+    /// The server buffers `bytes` of unread replies. If the connection broke before it reached the
+    /// requested amount, `broke` has the reason.
     Held { bytes: u64, broke: Option<String> },
-    /// A server stood so for a time.
+    /// A server was in one state for a period.
     Observed(Observed),
-    /// What the Sentinel of that number in the request has published: `+sdown`,
-    /// `master mymaster 10.0.0.1 6379`.
+    /// An event that a Sentinel published, such as `master mymaster 10.0.0.1 6379` on the channel
+    /// `+sdown`. `server` is the Sentinel's index in the request.
     Published { server: usize, channel: String, message: String, at_ns: u64 },
-    /// An HTTP answer.
+    /// An HTTP response.
     Http { status: u16, headers: Vec<(String, String)>, body: Bytes },
     /// The connection of a relay is open.
     Relaying { peer: SocketAddr },
-    /// Its server has sent this.
+    /// The server sent these bytes on the connection of a relay.
     Received { bytes: Bytes },
-    /// The request could not be carried out; `done` follows.
+    /// The request failed. `done` follows.
     Failed { reason: String },
-    /// Nothing more will come for this id.
+    /// The last record for this id.
     Done,
 }
 
-/// What a server said to one command.
+/// A server's reply to one command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply {
-    /// What became of the command.
+    /// The reply, or the reason why there is none.
     pub answer: Answer,
-    /// The server's own id, new with each start; `None` without a connection.
+    /// The server's `run_id`, which changes with each start. `None` without a connection.
     pub run_id: Option<String>,
 }
 
-/// Where a Redis is, with the credentials in clear: it goes over the agent's standard input only,
-/// never into evidence.
+/// The address of a Redis server and the login for it.
+///
+/// The credentials are in clear text, so this is only sent to the agent's standard input. It is
+/// never written to the evidence.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Address {
     pub(crate) host: String,
@@ -122,16 +129,17 @@ pub(crate) struct Address {
     pub(crate) db: u32,
     pub(crate) username: Option<String>,
     pub(crate) password: Option<String>,
-    /// None is plain TCP.
+    /// `None` means plain TCP.
     pub(crate) tls: Option<TlsSettings>,
-    /// Command in upper case → its name on this server; empty if it is disabled.
+    /// Maps a command in upper case to its name on this server. An empty name means that the
+    /// command is disabled.
     pub(crate) renamed: BTreeMap<String, String>,
-    /// How the server is found at each connection; host and port are then not used.
+    /// How to find the server for each new connection. If set, `host` and `port` are not used.
     pub(crate) route: Option<Route>,
 }
 
 impl Address {
-    /// The same login at one server.
+    /// Returns the same login for a direct connection to this host and port.
     pub(crate) fn at(&self, host: &str, port: u16) -> Self {
         Self { host: host.to_owned(), port, route: None, ..self.clone() }
     }
@@ -150,13 +158,13 @@ impl fmt::Debug for Address {
 /// How a client finds its master.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Route {
-    /// It asks Sentinels, which have their own login.
+    /// The client asks Sentinels, which have their own login.
     Sentinels { master: String, at: Vec<(String, u16)>, login: Box<Address> },
-    /// It follows redirects from a seed to the owner of the key.
+    /// The client follows cluster redirects from a seed node to the node that owns the key.
     Cluster { seeds: Vec<(String, u16)>, key: String },
 }
 
-/// Everything for a TLS handshake, with the private key in clear.
+/// The settings for a TLS handshake. The private key is in clear text.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct TlsSettings {
     pub(crate) trust: Tls,
@@ -165,7 +173,7 @@ pub(crate) struct TlsSettings {
     pub(crate) identity: Option<(String, String)>,
 }
 
-/// What a client checks of the server's certificate.
+/// How much of the server's certificate a client verifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Verify {
@@ -178,31 +186,32 @@ pub enum Verify {
     Nothing,
 }
 
-/// How a client makes sure over TLS whom it speaks to.
+/// The CA certificates and the server name that a TLS client trusts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tls {
-    /// The certificates, as PEM, of the authority that must vouch for the server.
+    /// The CA certificates, as PEM. One of them must have signed the server's certificate.
     pub authority: String,
-    /// The name that the server's certificate must have, where it is not the host that is connected
-    /// to: a pod asked by its address.
+    /// The name that the server's certificate must have. `None` means the host that the client
+    /// connects to. Set it when a pod is reached by its IP address.
     pub name: Option<String>,
 }
 
-/// How long a connection may take, and how long one reply.
+/// The timeouts for connecting and for one reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
-    /// For the look-up of the name, the connection, TLS where it is spoken, and nothing else.
+    /// The timeout in milliseconds for the DNS lookup, the TCP connection and any TLS handshake. It
+    /// covers nothing else.
     pub connect_ms: u64,
-    /// For the reply, from the first byte sent.
+    /// The timeout in milliseconds for a reply, counted from the first byte sent.
     pub answer_ms: u64,
 }
 
 impl Limits {
-    /// For questions whose answer matters and whose time does not: a machine under load may hold a
-    /// healthy Redis up for seconds.
+    /// Long timeouts, for commands whose reply matters more than its speed. A loaded machine may
+    /// delay a healthy Redis for seconds.
     pub const PATIENT: Self = Self { connect_ms: 15_000, answer_ms: 30_000 };
-    /// Short, because a packet to a pod that has gone gets no answer, and the next attempt may
-    /// reach the new one.
+    /// Timeouts for connections through a Service. They are short because a packet to a deleted pod
+    /// gets no answer, and the next attempt may reach the new pod.
     pub(crate) const THROUGH_SERVICE: Self = Self { connect_ms: 5000, answer_ms: 5000 };
 
     pub(crate) fn connect(self) -> Duration {
@@ -213,37 +222,37 @@ impl Limits {
         Duration::from_millis(self.answer_ms)
     }
 
-    /// The longest that one exchange may take, handshake included.
+    /// Returns the maximum time for connecting, the handshake and one command.
     pub(crate) fn exchange(self) -> Duration {
         self.connect() + self.answer() * 2
     }
 }
 
 impl Default for Limits {
-    /// One second each: longer than any healthy Redis on a loaded machine, shorter than any probe's
-    /// period.
+    /// One second each. That is longer than a healthy Redis needs on a loaded machine, and shorter
+    /// than the period of any probe.
     fn default() -> Self {
         Self { connect_ms: 1000, answer_ms: 1000 }
     }
 }
 
-/// The same command over a range of numbers, many at once.
+/// A command that is sent once for each number in a range, many at a time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Load {
-    /// The command; `{}` becomes the number, an argument `{value}` a value of [`Self::value_bytes`]
-    /// that belongs to it.
+    /// The command and its arguments. `{}` is replaced by the number. An argument `{value}` is
+    /// replaced by a value of [`Self::value_bytes`] bytes that is derived from the number.
     pub args: Vec<String>,
     /// The first number.
     pub from: u64,
-    /// The first number after the last.
+    /// The end of the range, exclusive.
     pub to: u64,
     /// The length of values in bytes.
     pub value_bytes: usize,
-    /// By so many bytes at most they are longer, each by its own number.
+    /// The maximum number of extra bytes in a value. The actual length depends on the number.
     pub value_spread: usize,
 }
 
-/// A load as the agent needs it.
+/// A [`Load`] with the settings that the agent needs to send it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Pipeline {
     pub(crate) address: Address,
@@ -254,7 +263,7 @@ pub(crate) struct Pipeline {
     pub(crate) connections: u32,
     /// How many commands are sent before the first reply is read.
     pub(crate) depth: u32,
-    /// Of each connection and each answer.
+    /// The timeouts for each connection and each reply.
     pub(crate) limits: Limits,
 }
 
@@ -264,42 +273,41 @@ pub(crate) struct Fill {
     pub(crate) address: Address,
     pub(crate) prefix: String,
     pub(crate) batches: std::ops::Range<u64>,
-    /// The keys are counted and not written.
+    /// Whether to count the existing keys instead of writing them.
     pub(crate) only_count: bool,
     pub(crate) limits: Limits,
 }
 
-/// What became of a range of commands.
+/// The results of many commands, counted by outcome.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tally {
-    /// Well-formed replies that are no errors.
+    /// The number of well-formed replies that are not errors.
     pub acknowledged: u64,
-    /// Refusals by text.
+    /// The number of refused commands, by error message.
     pub refused: BTreeMap<String, u64>,
-    /// Commands whose fate is not known.
+    /// The number of commands that may or may not have run.
     pub unknown: u64,
-    /// Why the first of them is not known.
+    /// The reason why the first unknown command has no reply.
     pub first_unknown: Option<String>,
-    /// The numbers, as ranges with both ends in them and in order, whose reply was neither nil, nor
-    /// 0, nor an error.
+    /// The numbers whose reply was not nil, 0 or an error, as sorted inclusive ranges.
     pub hits: Vec<(u64, u64)>,
 }
 
 impl Tally {
-    /// How many commands were refused.
+    /// Returns the total number of refused commands.
     #[must_use]
     pub fn refusals(&self) -> u64 {
         self.refused.values().sum()
     }
 
-    /// How many replies were neither nil, nor 0, nor an error.
+    /// Returns the number of replies that were not nil, 0 or an error.
     #[must_use]
     pub fn hit_count(&self) -> u64 {
         self.hits.iter().map(|(first, last)| last - first + 1).sum()
     }
 }
 
-/// A workload as the agent needs it.
+/// A workload with the address and the seed that the agent needs to run it.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct WritePlan {
     pub(crate) address: Address,
@@ -316,18 +324,19 @@ pub(crate) struct WritePlan {
     pub(crate) limits: Limits,
 }
 
-/// A database, and its keys with `{}` for the number.
+/// A database and a key pattern that a workload writes to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Place {
-    /// The database.
+    /// The database number.
     pub db: u32,
-    /// `mcp:postgres:tenant:{}`.
+    /// The key pattern, with `{}` for a number: `mcp:postgres:tenant:{}`.
     pub key: String,
 }
 
-/// One write with its fate.
+/// One write and its result. The times are on the agent's monotonic clock.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Written {
+    /// The number of the write within its workload.
     pub(crate) write: u64,
     pub(crate) writer: u32,
     pub(crate) db: u32,
@@ -338,20 +347,20 @@ pub(crate) struct Written {
     pub(crate) fate: Fate,
     pub(crate) sent_ns: u64,
     pub(crate) answered_ns: u64,
-    /// The connection it went over, if one was made.
+    /// The id of the connection that was used. `None` if connecting failed.
     pub(crate) connection: Option<u64>,
 }
 
-/// The keys of a database that are wanted.
+/// The keys to read back from one database.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Wanted {
     pub(crate) db: u32,
     pub(crate) keys: Vec<String>,
-    /// Glob patterns: keys that fit one and are not in `keys` are found too.
+    /// Glob patterns. Keys that match one are read too, even if they are not in `keys`.
     pub(crate) matching: Vec<String>,
 }
 
-/// What is at a key.
+/// A key that was read back, with its value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Found {
     pub(crate) db: u32,
@@ -360,18 +369,23 @@ pub(crate) struct Found {
     pub(crate) there: There,
 }
 
-/// What is there.
+/// The value that Redis holds at a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "there", rename_all = "kebab-case")]
 pub(crate) enum There {
-    /// No such key.
+    /// The key does not exist.
     Nothing,
-    /// A string.
-    String { content: Content },
-    /// A stream.
-    Stream { entries: Vec<(EntryId, Content)>, groups: Vec<Group> },
-    /// Something that no writer of ours makes.
-    Other { of_type: String },
+    String {
+        content: Content,
+    },
+    Stream {
+        entries: Vec<(EntryId, Content)>,
+        groups: Vec<Group>,
+    },
+    /// A type that our writers never create.
+    Other {
+        of_type: String,
+    },
 }
 
 /// A consumer group as Redis reports it.
@@ -382,48 +396,49 @@ pub(crate) struct Group {
     pub(crate) pending: Vec<EntryId>,
 }
 
-/// Who is looked at.
+/// A Redis server or Sentinel that an `observe` request polls.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Server {
     pub(crate) address: Address,
-    /// The host's name, under which it is found again when it has another address.
+    /// The host name, which finds the server again after its IP address has changed.
     #[serde(default)]
     pub(crate) name: Option<String>,
-    /// It is a Sentinel, and is asked for the master of this name.
+    /// For a Sentinel, the name of the master to ask it about. `None` for a Redis server.
     pub(crate) sentinel_of: Option<String>,
 }
 
-/// How a server stood, as it said itself.
+/// The state that a server reports about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "standing", rename_all = "kebab-case")]
 pub enum Standing {
-    /// A master that takes writes.
+    /// A master that accepts writes.
     Writable,
-    /// A master that does not.
+    /// A master that refuses writes.
     Master {
-        /// What it says instead.
+        /// The error that it returns for a write.
         refuses: String,
     },
     /// A replica.
     Replica {
         /// Host and port of its master.
         of: String,
-        /// Whether it hears from it.
+        /// Whether the replication link is up.
         linked: bool,
     },
     /// A Sentinel.
     Sentinel {
-        /// Host and port of the master that it names.
+        /// Host and port of the master that the Sentinel reports.
         names: String,
     },
-    /// It does not answer.
+    /// The server does not answer.
     Silent,
 }
 
-/// A server of that number in the request stood so from its first answer until it was asked for the
-/// last one.
+/// A period in which a server stayed in one state. It lasts from the first reply with that state
+/// until the last poll that found it was sent.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Observed {
+    /// The server's index in the request.
     pub(crate) server: usize,
     #[serde(flatten)]
     pub(crate) standing: Standing,

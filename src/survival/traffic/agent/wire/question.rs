@@ -1,4 +1,4 @@
-//! A command of a feature on the wire, and its reply with the types of RESP 3.
+//! The messages for a command from a feature file: the request, and its reply with RESP 3 types.
 
 use super::{Bytes, Limits, Value};
 use serde::{Deserialize, Serialize};
@@ -7,12 +7,13 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Question {
     pub(crate) command: Vec<Bytes>,
-    /// All are open before the command is sent on the first, and until the last reply has come.
+    /// The number of connections to send the command on. All are opened before the first command is
+    /// sent, and stay open until the last reply has arrived.
     pub(crate) connections: usize,
     /// Whether to ask for RESP 3. A server that refuses it answers in RESP 2.
     pub(crate) wants_types: bool,
-    /// The argument that is a cursor. The reply then has the items of all pages, or else a cursor
-    /// that is not 0.
+    /// The index of the cursor argument of a command such as `SCAN`. If set, the reply has the
+    /// items of all pages. If the agent stopped early, the reply's cursor is not 0.
     pub(crate) cursor: Option<usize>,
     pub(crate) session: Session,
     pub(crate) limits: Limits,
@@ -21,14 +22,16 @@ pub(crate) struct Question {
 /// Whether a connection outlives its command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Session {
+    /// The connection is closed after the command.
     None,
-    /// The connection stays open under this name. One that is open to the same address is used
-    /// again.
+    /// The connection stays open under this name. If it is already open to the same address, it is
+    /// reused.
     Keep(String),
-    /// Only the connection of this name will do.
+    /// The command must use the open connection with this name.
     Resume(String),
 }
 
+/// The result of a command on one connection.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
     Reply(Tree),
@@ -36,23 +39,24 @@ pub(crate) enum Outcome {
     Error(String),
     /// The connection or its handshake failed.
     NotSent(String),
-    /// The command may have been carried out.
+    /// The command was sent but got no reply, so it may or may not have run.
     Unknown(String),
     /// The connection to resume is closed.
     SessionEnded,
 }
 
+/// A reply that keeps the RESP 3 distinction between lists, sets and maps.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Tree {
     Leaf(Value),
     List(Vec<Tree>),
     Set(Vec<Tree>),
-    /// Names and values in turn.
+    /// Alternating keys and values.
     Map(Vec<Tree>),
 }
 
 impl Tree {
-    /// The reply as RESP 2 gives it.
+    /// Returns the reply in its RESP 2 form, in which sets and maps are arrays.
     pub(crate) fn flat(&self) -> Value {
         match self {
             Self::Leaf(value) => value.clone(),

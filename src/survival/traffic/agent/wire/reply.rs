@@ -1,14 +1,15 @@
-//! Replies on the wire: what Redis said, byte for byte, or the digest of what is long.
+//! Redis replies as the agent reports them: byte for byte, or as a digest if a value is long.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use sha2::{Digest, Sha256};
 use std::fmt;
 
-/// Longer contents are compared by digest.
+/// The maximum length in bytes of a value that is kept literally. Longer ones are compared by
+/// digest.
 const LONGEST_LITERAL: usize = 128;
 
-/// What became of one command.
+/// The result of one command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Answer {
@@ -16,30 +17,30 @@ pub enum Answer {
     Value(Value),
     /// Nothing was sent, or a well-formed error came back.
     Refused(String),
-    /// Something was sent and no well-formed reply came back.
+    /// The command was sent, at least in part, but no well-formed reply came back.
     Unknown(String),
 }
 
-/// A reply of Redis.
+/// A Redis reply in RESP 2.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Value {
-    /// No value: not the empty string.
+    /// A null reply, which differs from an empty string.
     Nil,
-    /// A number.
+    /// An integer.
     Int(i64),
     /// A simple string such as `OK`.
     Status(String),
-    /// A string.
+    /// A bulk string.
     Bytes(Bytes),
-    /// Several replies.
+    /// An array of replies.
     Array(Vec<Value>),
     /// An error within an array.
     Error(String),
 }
 
 impl Value {
-    /// The text of a status or a string.
+    /// Returns the text of a simple or bulk string, or `None` for any other type.
     #[must_use]
     pub fn text(&self) -> Option<String> {
         match self {
@@ -49,30 +50,31 @@ impl Value {
         }
     }
 
-    /// The number.
+    /// Returns the integer, or `None` for any other type.
     #[must_use]
     pub fn int(&self) -> Option<i64> {
         if let Self::Int(number) = self { Some(*number) } else { None }
     }
 
-    /// The replies of an array.
+    /// Returns the elements of an array, or `None` for any other type.
     #[must_use]
     pub fn array(&self) -> Option<&[Value]> {
         if let Self::Array(values) = self { Some(values) } else { None }
     }
 
-    /// Neither nil, nor 0, nor an error.
+    /// Whether the reply is anything but nil, 0 or an error.
     pub(crate) fn is_hit(&self) -> bool {
         !matches!(self, Self::Nil | Self::Int(0) | Self::Error(_))
     }
 }
 
-/// Bytes; on the wire a string where they are UTF-8, else `{"base64": …}`.
+/// Binary data. It is serialized as a string if it is valid UTF-8, and otherwise as
+/// `{"base64": …}`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Bytes(pub Vec<u8>);
 
 impl Bytes {
-    /// As text; what is not UTF-8 is replaced.
+    /// Returns the bytes as text, with invalid UTF-8 replaced.
     #[must_use]
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.0).into_owned()
@@ -120,31 +122,33 @@ impl<'de> Deserialize<'de> for Bytes {
     }
 }
 
-/// A value, or its digest where it is long: enough to say whether two are equal.
+/// A value, or its digest if the value is long. Either is enough to compare two values.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Content {
-    /// The value itself; the empty text is a value, not an absence.
+    /// The value itself. An empty string is a value, not a missing one.
     Literal(Bytes),
-    /// SHA-256 in hexadecimal, and the length in bytes.
+    /// The digest of a long value.
     Digest {
-        /// The digest.
+        /// The SHA-256 of the value, in hexadecimal.
         sha256: String,
-        /// The length.
+        /// The length of the value in bytes.
         bytes: usize,
     },
 }
 
 impl Content {
-    /// Of these bytes.
+    /// Returns the value itself if it is short, and its digest otherwise.
     #[must_use]
     pub fn of(value: &[u8]) -> Self {
         if value.len() <= LONGEST_LITERAL {
             return Self::Literal(Bytes(value.to_vec()));
         }
-        let sha256 = Sha256::digest(value)
-            .iter()
-            .fold(String::with_capacity(64), |text, byte| text + &format!("{byte:02x}"));
+
+        let mut sha256 = String::with_capacity(64);
+        for byte in Sha256::digest(value) {
+            sha256.push_str(&format!("{byte:02x}"));
+        }
         Self::Digest { sha256, bytes: value.len() }
     }
 }

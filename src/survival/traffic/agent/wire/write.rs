@@ -1,10 +1,10 @@
-//! Writes on the wire: what each did, and what became of it.
+//! The messages that describe a write: its command and its result.
 
 use super::Content;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::{fmt, str::FromStr};
 
-/// What a write did.
+/// The command of a write, with the data that is needed to check it later.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "kebab-case")]
 pub enum WriteKind {
@@ -17,7 +17,7 @@ pub enum WriteKind {
     Add {
         /// The field's value.
         content: Content,
-        /// The id that the server gave.
+        /// The entry id that the server assigned. `None` unless the write was acknowledged.
         entry: Option<EntryId>,
     },
     /// `XGROUP CREATE … 0 MKSTREAM`.
@@ -29,37 +29,37 @@ pub enum WriteKind {
     Deliver {
         /// The group's name.
         group: String,
-        /// What was delivered.
+        /// The ids of the delivered entries.
         entries: Vec<EntryId>,
     },
     /// `XACK`.
     Acknowledge {
         /// The group's name.
         group: String,
-        /// What is no longer pending.
+        /// The ids of the entries that are no longer pending.
         entries: Vec<EntryId>,
     },
 }
 
-/// What became of a write.
+/// The result of a write, as its client saw it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "fate", rename_all = "kebab-case")]
 pub enum Fate {
-    /// A well-formed reply that is no error.
+    /// The server sent a well-formed reply that is not an error.
     Acknowledged,
-    /// Nothing was sent, or a well-formed error came back: it is not there.
+    /// Nothing was sent, or a well-formed error came back. The write was not applied.
     Refused {
-        /// The error's text, or why there was no connection.
+        /// The error message, or the reason why there was no connection.
         reason: String,
     },
-    /// Something was sent and no well-formed reply came back: it may be there or not.
+    /// The write was sent, but no well-formed reply came back. It may or may not have been applied.
     Unknown {
-        /// What came instead.
+        /// A description of what happened instead of a reply.
         reason: String,
     },
 }
 
-/// The id of a stream's entry.
+/// The id of a stream entry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct EntryId {
     /// Milliseconds since the epoch, by the server's clock.
@@ -74,7 +74,7 @@ impl fmt::Display for EntryId {
     }
 }
 
-/// A text that is no stream id.
+/// The error for text that is not a stream entry id.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0:?} is not the id of a stream's entry")]
 pub struct NotEntryId(pub String);
@@ -83,11 +83,11 @@ impl FromStr for EntryId {
     type Err = NotEntryId;
 
     fn from_str(text: &str) -> Result<Self, NotEntryId> {
-        let not = || NotEntryId(text.to_owned());
-        let (milliseconds, sequence) = text.split_once('-').ok_or_else(not)?;
+        let invalid = || NotEntryId(text.to_owned());
+        let (milliseconds, sequence) = text.split_once('-').ok_or_else(invalid)?;
         Ok(Self {
-            milliseconds: milliseconds.parse().map_err(|_| not())?,
-            sequence: sequence.parse().map_err(|_| not())?,
+            milliseconds: milliseconds.parse().map_err(|_| invalid())?,
+            sequence: sequence.parse().map_err(|_| invalid())?,
         })
     }
 }
