@@ -1,4 +1,4 @@
-//! Applies objects as `kubectl apply` does, which goes on when the API server refuses one.
+//! Applies objects the way `kubectl apply` does, which continues when the API server refuses one.
 
 use super::{Applied, Target, TargetError};
 use crate::manifest::{Object, ObjectKey, Place};
@@ -11,6 +11,9 @@ pub(crate) struct Refusal {
     pub(crate) reason: String,
 }
 
+/// Applies the objects. If the target refuses one, drops it and tries again with the rest.
+///
+/// Returns the result of the last attempt and the refused objects.
 pub(crate) async fn apply_accepted(
     target: &dyn Target,
     mut objects: Vec<Object>,
@@ -18,24 +21,38 @@ pub(crate) async fn apply_accepted(
     let mut refusals = Vec::new();
     loop {
         match target.apply(&objects).await {
+            Ok(applied) => return Ok((applied, refusals)),
             Err(TargetError::Refused { key, place, reason })
                 if objects.iter().any(|object| object.key() == key) =>
             {
                 objects.retain(|object| object.key() != key);
                 refusals.push(Refusal { key, place, reason });
             }
-            applied => return Ok((applied?, refusals)),
+            Err(error) => return Err(error),
         }
     }
 }
 
-/// The patch that removes a live workload's `rollingUpdate` where `kubectl apply` would.
-/// Server-side apply leaves that default in place, and then refuses the new strategy.
+/// Returns the patch that removes a live workload's `rollingUpdate`, if `kubectl apply` would
+/// remove it. Server-side apply leaves that default in place, and then refuses the new strategy.
 pub(crate) fn strategy_patch(live: &Value, new: &Value) -> Option<Value> {
     let field = if new["kind"] == "Deployment" { "strategy" } else { "updateStrategy" };
-    let (old, new) = (&live["spec"][field], &new["spec"][field]);
-    let is_removed = new.get("rollingUpdate").map_or(new["type"] == "Recreate", Value::is_null);
-    let is_other = new["type"] == "Recreate" || new["type"] == "OnDelete";
-    (is_removed && is_other && !old["rollingUpdate"].is_null())
-        .then(|| json!({ "spec": { field: { "type": new["type"], "rollingUpdate": null } } }))
+    let live_strategy = &live["spec"][field];
+    let new_strategy = &new["spec"][field];
+    let new_type = &new_strategy["type"];
+
+    let stops_rolling = new_type == "Recreate" || new_type == "OnDelete";
+    if !stops_rolling || live_strategy["rollingUpdate"].is_null() {
+        return None;
+    }
+
+    let kubectl_removes_it = match new_strategy.get("rollingUpdate") {
+        Some(rolling_update) => rolling_update.is_null(),
+        None => new_type == "Recreate",
+    };
+    if !kubectl_removes_it {
+        return None;
+    }
+
+    Some(json!({ "spec": { field: { "type": new_type, "rollingUpdate": null } } }))
 }

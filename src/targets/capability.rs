@@ -1,42 +1,44 @@
-//! What a target may or may not be able to do, each found by probing; it knows no target.
+//! The capabilities that a target may have, and the error for one that it lacks.
+//!
+//! A capability is detected by probing. Nothing here depends on a particular target.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Something that a target can do here and now.
+/// A feature that a scenario may need from its target.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Capability {
-    /// A container that outgrows its memory limit is killed by the kernel.
+    /// The kernel kills a container that exceeds its memory limit.
     MemoryLimit,
-    /// Unsynced data can be dropped as at a loss of power.
+    /// Unsynced data can be dropped, as in a power loss.
     PowerLoss,
     /// Processes run under the uid that the manifest asks for.
     RunAsUser,
     /// A node can be stopped and started.
     NodeFaults,
-    /// So many nodes take pods.
+    /// At least this many nodes are schedulable.
     Nodes(u32),
-    /// Connections that a NetworkPolicy forbids do not get through.
+    /// Connections that a NetworkPolicy forbids are blocked.
     NetworkPolicies,
-    /// A pod that a PodDisruptionBudget keeps is not evicted.
+    /// Evictions that would violate a PodDisruptionBudget are refused.
     DisruptionBudgets,
-    /// Packets from one pod to another can be dropped, while both run and their nodes still reach
+    /// Packets between two pods can be dropped, while both keep running and their nodes still reach
     /// them.
     Partition,
-    /// A storage class that can expand its volumes, with a resizer.
+    /// A storage class allows volume expansion, and a resizer is running.
     VolumeExpansion,
-    /// Storage classes can be made and taken away, the default among them.
+    /// Storage classes can be created and deleted, including the default one.
     StorageClasses,
-    /// Storage that follows the pod to another node.
+    /// A volume follows its pod to another node.
     SharedStorage,
-    /// New volumes can be made to belong to root, as a fresh block device's file system does.
+    /// New volumes can be made root-owned, like the file system of a fresh block device.
     RootOwnedVolumes,
-    /// A person can open a shell in a container from a terminal of this machine.
+    /// A user can open a shell in a container from a terminal on this machine.
     Shell,
-    /// A program stands for the image.
+    /// This image, or a stand-in for it, can run.
     Program(String),
-    /// An object kind or field that the target does not implement, by name, with its place.
+    /// An object kind or field that the target does not implement: its name and location.
     Field(String),
 }
 
@@ -62,12 +64,12 @@ impl fmt::Display for Capability {
     }
 }
 
-/// The target cannot do it.
+/// The error for a capability that the target lacks.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("this target lacks {capability}: {reason}")]
 pub struct Unsupported {
-    /// What.
+    /// The missing capability.
     pub capability: Capability,
-    /// Why not here, and how to get it.
+    /// Why the capability is missing, and how to get it.
     pub reason: String,
 }

@@ -1,4 +1,4 @@
-//! What a target offers to events that fill memory or a volume, or that cut the power.
+//! Support for the events that fill memory, fill a volume or cut the power.
 
 use super::{Capability, TargetError, Unsupported};
 use std::{
@@ -7,44 +7,47 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// What the processes of a pod have synced to a volume since the watch began.
+/// The sync activity of a pod's processes on a volume since the watch began.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Disk {
-    /// Whether a sync has ended.
+    /// Whether at least one sync has finished.
     pub has_synced: bool,
-    /// When the sync began that is under way.
+    /// The start time of the sync in progress, if there is one.
     pub syncing_since: Option<Instant>,
-    /// The longest sync that has ended.
+    /// The duration of the slowest finished sync.
     pub slowest_sync: Duration,
-    /// Once all processes have ended: the bytes that were dropped, or why the watch failed.
+    /// The number of unsynced bytes that were dropped, or why the watch failed. `None` until all
+    /// processes have exited.
     pub dropped: Option<Result<u64, String>>,
-    /// Once this is notified, no further sync runs: its thread waits until it is killed.
+    /// Notify this to block all further syncs. A thread that syncs then waits until it is killed.
     pub(crate) hold: std::sync::Arc<tokio::sync::Notify>,
-    /// Whether a thread waits in this way.
+    /// Whether a thread is blocked in a sync because of `hold`.
     pub(crate) is_held: bool,
 }
 
-/// A volume that is a file system of its own.
+/// A resizable volume with its own file system.
 pub trait Volume: Send + Sync {
-    /// The bytes in use.
+    /// Returns the number of bytes in use.
     ///
     /// # Errors
     /// The volume is gone.
     fn used(&self) -> Result<u64, TargetError>;
 
-    /// Sets its size, to no less than what is in use.
+    /// Sets the size of the volume, but never below the bytes in use.
     ///
     /// # Errors
     /// The kernel refuses.
     fn resize(&self, bytes: u64) -> Result<(), TargetError>;
 }
 
+/// The error of a target that cannot resize its volumes.
 pub(super) fn no_volume_size() -> TargetError {
     let reason = "its volumes are directories without a size; use --target local or docker".into();
     Unsupported { capability: Capability::Field("volume-size".into()), reason }.into()
 }
 
+/// The error of a target on which filling Redis is not safe.
 pub(super) fn no_room() -> TargetError {
     let reason = "filling Redis could fill a node that others use; use --target local, docker or \
                   kind"
@@ -52,31 +55,43 @@ pub(super) fn no_room() -> TargetError {
     Unsupported { capability: Capability::Field("fill".into()), reason }.into()
 }
 
-/// The free memory of this machine or the free space under `folder`, whichever is less.
+/// Returns the free memory of this machine or the free space under `folder`, whichever is less.
 pub(super) fn free_bytes(folder: &Path) -> Result<u64, TargetError> {
-    /// What Docker Desktop has at least, where there is no `/proc`.
-    const ASSUMED_MEMORY: u64 = 2 << 30;
-    let disk = nix::sys::statvfs::statvfs(folder)
-        .map_err(|error| TargetError::broken("measuring free space", io::Error::from(error)))?;
-    let available =
-        fs::read_to_string("/proc/meminfo").ok().and_then(|text| kibibytes(&text, "MemAvailable:"));
-    let files = ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
-    let limits = files.iter().filter_map(|file| fs::read_to_string(file).ok()?.trim().parse().ok());
-    let disk =
-        u64::try_from(u128::from(disk.blocks_available()) * u128::from(disk.fragment_size()))
-            .unwrap_or(u64::MAX);
-    Ok(limits.fold(available.unwrap_or(ASSUMED_MEMORY).min(disk), u64::min))
+    let disk = free_disk_bytes(folder)?;
+    Ok(disk.min(free_memory_bytes()))
 }
 
-/// The bytes of a line such as `MemAvailable: 1024 kB`.
+fn free_disk_bytes(folder: &Path) -> Result<u64, TargetError> {
+    let stats = nix::sys::statvfs::statvfs(folder)
+        .map_err(|error| TargetError::broken("measuring free space", io::Error::from(error)))?;
+    let bytes = u128::from(stats.blocks_available()) * u128::from(stats.fragment_size());
+    Ok(u64::try_from(bytes).unwrap_or(u64::MAX))
+}
+
+/// Returns the available memory, capped by the memory limit of the cgroup.
+fn free_memory_bytes() -> u64 {
+    /// Used on systems without `/proc`. Docker Desktop has at least this much.
+    const ASSUMED_MEMORY: u64 = 2 << 30;
+    /// The memory limit under cgroup v2 and under cgroup v1.
+    const LIMIT_FILES: [&str; 2] =
+        ["/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"];
+
+    let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+    let mut free = kibibytes(&meminfo, "MemAvailable:").unwrap_or(ASSUMED_MEMORY);
+
+    for file in LIMIT_FILES {
+        if let Ok(text) = fs::read_to_string(file)
+            && let Ok(limit) = text.trim().parse::<u64>()
+        {
+            free = free.min(limit);
+        }
+    }
+    free
+}
+
+/// Finds a line such as `MemAvailable: 1024 kB` by its `name`, and returns its value in bytes.
 pub(super) fn kibibytes(text: &str, name: &str) -> Option<u64> {
-    Some(
-        text.lines()
-            .find_map(|line| line.strip_prefix(name))?
-            .split_whitespace()
-            .next()?
-            .parse::<u64>()
-            .ok()?
-            * 1024,
-    )
+    let value = text.lines().find_map(|line| line.strip_prefix(name))?;
+    let number: u64 = value.split_whitespace().next()?.parse().ok()?;
+    Some(number * 1024)
 }

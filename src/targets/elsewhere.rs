@@ -1,44 +1,46 @@
-//! In the place of the local target on other systems than Linux, which have no namespaces: there
-//! every run goes to Docker.
+//! Stubs that replace the local target on systems other than Linux.
+//!
+//! The local target needs Linux namespaces, so on other systems every run goes to Docker. The stubs
+//! only let the rest of the crate compile.
 
-/// What there is of clusters of this machine.
+/// Stubs for the local cluster.
 pub mod control {
     use crate::targets::{Target, TargetError, image::Programs};
     use std::{sync::Arc, time::Duration};
 
-    /// What a cluster would be made with.
+    /// The options of a local cluster. They have no effect on this system.
     pub struct LocalOptions {
-        /// How many nodes it has.
+        /// The number of nodes.
         pub nodes: usize,
-        /// How soon a silent node is `NotReady`.
+        /// The time after which an unresponsive node becomes `NotReady`.
         pub monitor_grace: Duration,
-        /// How long pods bear a node that is lost.
+        /// How long pods tolerate an unreachable node.
         pub toleration: Duration,
     }
 
     impl LocalOptions {
-        /// Asks for nothing.
+        /// Returns options that are all zero.
         #[must_use]
         pub fn named(_name: String, _programs: Programs) -> Self {
             Self { nodes: 0, monitor_grace: Duration::ZERO, toleration: Duration::ZERO }
         }
     }
 
-    /// A cluster that there never is.
+    /// The local cluster, which cannot start on this system.
     pub struct LocalTarget;
 
     impl LocalTarget {
-        /// Fails.
+        /// Always fails, because pods run only on Linux.
         ///
         /// # Errors
-        /// Always, with the remedy.
+        /// The error tells the user to run in Docker.
         pub async fn start(_options: LocalOptions) -> Result<Arc<dyn Target>, TargetError> {
             Err(TargetError::broken("starting pods", super::node::EnterError))
         }
     }
 }
 
-/// What there is of the node.
+/// Stubs for the node that runs the pods.
 pub mod node {
     use std::{
         ffi::OsString,
@@ -48,7 +50,7 @@ pub mod node {
     };
     use tempfile::TempDir;
 
-    /// There can be no node.
+    /// The error for any attempt to start a node on this system.
     #[derive(Debug, thiserror::Error)]
     #[error(
         "pods run on Linux only; add --target docker, which needs Docker on this machine or on \
@@ -56,64 +58,66 @@ pub mod node {
     )]
     pub struct EnterError;
 
-    /// No process is one.
+    /// Always returns `None`, because no process is a node on this system.
     #[must_use]
     pub fn dispatch(_run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
         None
     }
 
-    /// Fails.
+    /// Always fails, because a node needs Linux namespaces.
     ///
     /// # Errors
-    /// Always, with the remedy.
+    /// The error tells the user to run in Docker.
     pub fn enter(_arguments: Vec<OsString>) -> Result<ExitCode, EnterError> {
         Err(EnterError)
     }
 
-    /// There is nothing to try.
+    /// Always returns `None`, because there are no pods to try out.
     pub(crate) fn trial() -> Option<crate::base::host::pods::Trial> {
         None
     }
 
-    /// A folder for files of this process.
+    /// A temporary folder for the files of this process.
     pub struct Scratch(TempDir);
 
     impl Scratch {
-        /// Makes one that only this user can read.
+        /// Creates a folder that only the current user can read.
         ///
         /// # Errors
-        /// No disk takes it.
+        /// The folder cannot be created.
         pub fn create() -> io::Result<Self> {
             TempDir::new().map(Self)
         }
 
-        /// Where it is.
+        /// Returns the path of the folder.
         #[must_use]
         pub fn path(&self) -> &Path {
             self.0.path()
         }
     }
 
-    /// Fails if there is no such process. Its start is not known here, so a later one with its id
-    /// counts as the same.
+    /// Returns 0 as the start time of a process, or fails if the process does not exist.
+    ///
+    /// The real start time is not known on this system, so a later process with the same id counts
+    /// as the same process.
     #[cfg(feature = "kube")]
     pub(in crate::targets) fn start_of_process(pid: u32) -> io::Result<u64> {
         nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid.cast_signed()), None)?;
         Ok(0)
     }
 
-    /// The folder for temporary files.
+    /// Returns the system's folder for temporary files.
     pub(crate) fn folder_of_runs() -> Result<PathBuf, String> {
         Ok(std::env::temp_dir())
     }
 
-    /// No run leaves anything here.
+    /// Returns an empty list, because runs leave nothing behind on this system.
     #[must_use]
     pub fn list_stale() -> Vec<PathBuf> {
         Vec::new()
     }
 
-    /// Removes nothing.
+    /// Does nothing, because runs leave nothing behind on this system.
     ///
     /// # Errors
     /// Never.
@@ -121,7 +125,7 @@ pub mod node {
         Ok(Vec::new())
     }
 
-    /// No run is in a process apart from the user's.
+    /// Always returns `None`, because a run stays in the process that the user started.
     #[must_use]
     pub fn started_by_user() -> Option<i32> {
         None

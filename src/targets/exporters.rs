@@ -1,8 +1,9 @@
-//! Takes an exporter without an image out of its pod. It would keep the pod from being ready, and
-//! Redis does not need it.
+//! Removes a metrics exporter from its pod if the exporter's image is not available.
+//!
+//! The container would keep the pod from becoming ready, and Redis does not need it.
 
 use super::Applied;
-use crate::manifest::{ManifestSet, Object, Roles, Workload};
+use crate::manifest::{ManifestSet, Object, Roles, Workload, json::list};
 use serde_json::Value;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -10,44 +11,56 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 const ANNOTATION: &str = "redis-conformance.io/missing-exporters";
 
 impl Applied {
-    /// Removes them from `outgoing`, the JSON of `object`. They stay in `without_program`, so steps
-    /// about them are not tested.
+    /// Removes the exporters that have no image from `outgoing`, the JSON that is applied for
+    /// `object`. They stay in `without_program`, so steps about them are not tested.
     pub(super) fn remove_missing_exporters(&self, object: &Object, outgoing: &mut Value) {
         let Some(workload) = Workload::of(object) else { return };
-        let is_missing = |name: &str| self.left_out(&object.key(), name).is_some();
-        // The API server must see an invalid container to refuse it.
-        if !workload.containers().any(|container| is_missing(container.name()))
-            || !object.misfits().is_empty()
-            || !object.refusals().is_empty()
-        {
+        let lacks_image = |name: &str| self.left_out(&object.key(), name).is_some();
+        if !workload.containers().any(|container| lacks_image(container.name())) {
             return;
         }
-        let exporters =
-            Roles::of(&ManifestSet { objects: vec![object.clone()], remarks: Vec::new() })
-                .exporters;
-        let is_removed = |container: &Value| {
-            exporters.iter().any(|it| container["name"] == it.id.name && is_missing(&it.id.name))
-        };
+
+        // The API server must see an invalid container to refuse it.
+        if !object.misfits().is_empty() || !object.refusals().is_empty() {
+            return;
+        }
+
+        let mut missing_exporters = exporter_names(object);
+        missing_exporters.retain(|name| lacks_image(name));
+        let is_missing_exporter = |container: &Value| has_any_name(container, &missing_exporters);
         let removed: Vec<&Value> = workload
             .containers()
             .map(|container| container.json)
-            .filter(|json| is_removed(json))
+            .filter(|json| is_missing_exporter(json))
             .collect();
+
         let Some(template) = outgoing.pointer_mut(workload.template) else { return };
-        if removed.is_empty()
-            || crate::manifest::json::list(template, "/spec/containers").iter().all(is_removed)
-        {
+        let would_empty_pod = list(template, "/spec/containers").iter().all(is_missing_exporter);
+        if removed.is_empty() || would_empty_pod {
             return;
         }
-        for list in ["/spec/containers", "/spec/initContainers"] {
-            if let Some(Value::Array(containers)) = template.pointer_mut(list) {
-                containers.retain(|container| !is_removed(container));
+
+        for pointer in ["/spec/containers", "/spec/initContainers"] {
+            if let Some(Value::Array(containers)) = template.pointer_mut(pointer) {
+                containers.retain(|container| !is_missing_exporter(container));
             }
         }
+
         let mut hasher = DefaultHasher::new();
         removed.hash(&mut hasher);
         template["metadata"]["annotations"][ANNOTATION] = hasher.finish().to_string().into();
     }
+}
+
+/// Returns the names of the object's containers that run a metrics exporter.
+fn exporter_names(object: &Object) -> Vec<String> {
+    let set = ManifestSet { objects: vec![object.clone()], remarks: Vec::new() };
+    let roles = Roles::of(&set);
+    roles.exporters.iter().map(|exporter| exporter.id.name.clone()).collect()
+}
+
+fn has_any_name(container: &Value, names: &[String]) -> bool {
+    names.iter().any(|name| container["name"] == *name)
 }
 
 #[cfg(test)]

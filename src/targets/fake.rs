@@ -1,4 +1,4 @@
-//! A target for tests of what stands above targets.
+//! A fake target for unit tests of the code that uses targets.
 
 use super::{
     Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Process, Target, TargetError,
@@ -12,16 +12,16 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// A target of one pod that becomes ready at the third look.
+/// A target with one pod, which becomes ready at the third poll. Most other operations fail.
 #[derive(Default)]
 pub(crate) struct Fake {
-    looks: AtomicU64,
-    /// How often it was taken down.
+    polls: AtomicU64,
+    /// The number of times that the target was torn down.
     pub(crate) downs: AtomicUsize,
     changes: watch::Sender<u64>,
 }
 
-fn no<V>() -> Result<V, TargetError> {
+fn unsupported<V>() -> Result<V, TargetError> {
     Err(TargetError::broken("asking the fake", anyhow::anyhow!("it has none")))
 }
 
@@ -30,30 +30,40 @@ impl Target for Fake {
     fn name(&self) -> &'static str {
         "fake"
     }
+
     async fn capability(&self, _: Capability) -> Result<(), TargetError> {
         Ok(())
     }
+
     async fn apply(&self, _: &[Object]) -> Result<Applied, TargetError> {
         Ok(Applied::default())
     }
+
     async fn get(&self, _: &ObjectKey) -> Result<Option<Value>, TargetError> {
-        Ok(Some(json!({"status": {"ready": self.looks.fetch_add(1, Ordering::Relaxed) >= 2}})))
+        let earlier_polls = self.polls.fetch_add(1, Ordering::Relaxed);
+        Ok(Some(json!({"status": {"ready": earlier_polls >= 2}})))
     }
+
     async fn list(&self, _: &str, _: Option<&str>) -> Result<Vec<Value>, TargetError> {
-        no()
+        unsupported()
     }
+
     fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
+
     async fn delete(&self, _: &ObjectKey, _: Option<Duration>) -> Result<(), TargetError> {
-        no()
+        unsupported()
     }
+
     async fn evict(&self, _: &ObjectKey) -> Result<(), TargetError> {
-        no()
+        unsupported()
     }
+
     async fn patch(&self, _: &ObjectKey, _: &Value) -> Result<Value, TargetError> {
-        no()
+        unsupported()
     }
+
     async fn exec(
         &self,
         _: &ContainerRef,
@@ -62,33 +72,43 @@ impl Target for Fake {
     ) -> Result<ExecOutput, TargetError> {
         Ok(ExecOutput { code: 0, stdout: b"hunter22".to_vec(), stderr: Vec::new() })
     }
+
     async fn attach(&self, _: &ContainerRef, _: &[&str]) -> Result<Attached, TargetError> {
-        no()
+        unsupported()
     }
+
     async fn logs(&self, _: &ContainerRef, _: bool) -> Result<Vec<u8>, TargetError> {
-        no()
+        unsupported()
     }
+
     async fn process(&self, _: &ContainerRef) -> Result<Process, TargetError> {
-        no()
+        unsupported()
     }
+
     async fn kill(&self, _: &ContainerRef, _: Kill) -> Result<(), TargetError> {
-        no()
+        unsupported()
     }
+
     async fn freeze(&self, _: &ContainerRef) -> Result<(), TargetError> {
-        no()
+        unsupported()
     }
+
     async fn is_frozen(&self, _: &ContainerRef) -> Result<bool, TargetError> {
-        no()
+        unsupported()
     }
+
     async fn thaw(&self, _: &ContainerRef) -> Result<(), TargetError> {
-        no()
+        unsupported()
     }
+
     async fn restart_everything(&self) -> Result<(), TargetError> {
-        no()
+        unsupported()
     }
+
     async fn client(&self, _: &str) -> Result<ContainerRef, TargetError> {
-        no()
+        unsupported()
     }
+
     async fn down(&self) -> Result<(), TargetError> {
         self.downs.fetch_add(1, Ordering::Relaxed);
         Ok(())

@@ -1,4 +1,6 @@
-//! Links between pods, and the packet filter that cuts them; the same on every target.
+//! Network links between pods, and the nftables rules that drop their packets.
+//!
+//! All targets use this code to simulate partitions and packet loss.
 
 use super::{Capability, Target, TargetError, Unsupported};
 use crate::manifest::{ObjectKey, json};
@@ -10,32 +12,39 @@ use std::{
     num::NonZeroU16,
 };
 
-/// The way of packets from one pod to another; both ways are two links.
+/// The traffic from one pod to another. The opposite direction is a separate link.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Link {
-    /// Who sends them.
+    /// The sending pod.
     pub from: ObjectKey,
-    /// Who gets them.
+    /// The receiving pod.
     pub to: ObjectKey,
 }
 
 impl Link {
-    /// Both ways between two pods.
+    /// Returns the links in both directions between two pods.
     #[must_use]
     pub fn both(one: &ObjectKey, other: &ObjectKey) -> [Self; 2] {
-        [(one, other), (other, one)].map(|(from, to)| Self { from: from.clone(), to: to.clone() })
+        let forward = Self { from: one.clone(), to: other.clone() };
+        let backward = Self { from: other.clone(), to: one.clone() };
+        [forward, backward]
     }
 
-    /// Both ways between any two pods.
+    /// Returns the links in both directions between every pair of these pods.
     #[must_use]
     pub fn among(pods: &BTreeSet<ObjectKey>) -> Vec<Self> {
-        let others = |one| pods.iter().filter(move |other| *other != one);
-        pods.iter()
-            .flat_map(|from| others(from).map(|to| Self { from: from.clone(), to: to.clone() }))
-            .collect()
+        let mut links = Vec::new();
+        for from in pods {
+            for to in pods {
+                if from != to {
+                    links.push(Self { from: from.clone(), to: to.clone() });
+                }
+            }
+        }
+        links
     }
 
-    /// Whether the pod sends or gets its packets.
+    /// Whether the pod is the sender or the receiver.
     #[must_use]
     pub fn is_of(&self, pod: &ObjectKey) -> bool {
         self.from == *pod || self.to == *pod
@@ -51,9 +60,9 @@ impl fmt::Display for Link {
 /// Which packets of a link are lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// The link is cut.
+    /// All packets: the link is cut.
     Every,
-    /// One in so many, at random.
+    /// One in this many packets, chosen at random.
     OneIn(NonZeroU16),
 }
 
@@ -66,62 +75,52 @@ impl fmt::Display for Loss {
     }
 }
 
-/// What is lost between addresses, by sender and receiver.
+/// The packet loss for each pair of source and destination address.
 pub(super) type Ways = BTreeMap<(IpAddr, IpAddr), Loss>;
 
-/// The links that lose packets, as their pods were at that moment: one whose pod has gone can still
-/// be healed.
+/// The links that currently lose packets.
+///
+/// Each link remembers the addresses that its pods had when it was cut, so it can still be healed
+/// after a pod is gone.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Cuts(BTreeMap<Link, Cut>);
 
 #[derive(Clone, Debug)]
 struct Cut {
     ways: Ways,
-    /// The node of the pod that gets the packets.
+    /// The node of the receiving pod.
     node: String,
 }
 
 impl Cuts {
-    /// These and others, whose pods must run.
+    /// Returns a copy in which `links` are cut too. Their pods must be running.
     pub(super) async fn with(
         &self,
         links: &[Link],
-        lost: Loss,
+        loss: Loss,
         target: &dyn Target,
     ) -> Result<Self, TargetError> {
-        let mut all = self.clone();
+        let mut cuts = self.clone();
         for link in links {
-            let live = async |key: &ObjectKey| {
-                target.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()))
-            };
-            let (from, to) = (live(&link.from).await?, live(&link.to).await?);
-            let (senders, receivers) = (addresses(&link.from, &from)?, addresses(&link.to, &to)?);
-            let ways = senders.iter().flat_map(|from| receivers.iter().map(|to| (*from, *to)));
-            let ways = ways
-                .filter(|(from, to)| from.is_ipv4() == to.is_ipv4())
-                .map(|way| (way, lost))
-                .collect();
-            all.0.insert(
-                link.clone(),
-                Cut { ways, node: json::text(&to, "/spec/nodeName").to_owned() },
-            );
+            let cut = resolve_link(link, loss, target).await?;
+            cuts.0.insert(link.clone(), cut);
         }
-        Ok(all)
+        Ok(cuts)
     }
 
-    /// These without some.
+    /// Returns a copy in which `links` are healed.
     pub(super) fn without(&self, links: &[Link]) -> Self {
-        let mut left = self.clone();
-        left.0.retain(|link, _| !links.contains(link));
-        left
+        let mut remaining = self.clone();
+        remaining.0.retain(|link, _| !links.contains(link));
+        remaining
     }
 
-    /// What is lost.
+    /// Returns the packet loss of all links.
     pub(super) fn ways(&self) -> Ways {
         self.by_node().into_values().flatten().collect()
     }
 
-    /// What is lost, by the nodes of the pods that do not get the packets.
+    /// Returns the packet loss of all links, grouped by the node of the receiving pod.
     pub(super) fn by_node(&self) -> BTreeMap<String, Ways> {
         let mut nodes: BTreeMap<String, Ways> = BTreeMap::new();
         for cut in self.0.values() {
@@ -131,50 +130,78 @@ impl Cuts {
     }
 }
 
-/// The addresses that a pod has for itself. One that has ended still lists those that another may
-/// have by now.
+/// Looks up the current addresses of a link's pods, and pairs those of the same IP family.
+async fn resolve_link(link: &Link, loss: Loss, target: &dyn Target) -> Result<Cut, TargetError> {
+    let sender = live_pod(&link.from, target).await?;
+    let receiver = live_pod(&link.to, target).await?;
+    let sources = addresses(&link.from, &sender)?;
+    let destinations = addresses(&link.to, &receiver)?;
+
+    let mut losses = BTreeMap::new();
+    for source in &sources {
+        for destination in &destinations {
+            if source.is_ipv4() == destination.is_ipv4() {
+                losses.insert((*source, *destination), loss);
+            }
+        }
+    }
+
+    Ok(Cut { ways: losses, node: json::text(&receiver, "/spec/nodeName").to_owned() })
+}
+
+async fn live_pod(key: &ObjectKey, target: &dyn Target) -> Result<Value, TargetError> {
+    target.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()))
+}
+
+/// Returns the IP addresses that belong to this pod alone. Fails if it has none.
 fn addresses(key: &ObjectKey, pod: &Value) -> Result<Vec<IpAddr>, TargetError> {
     if pod["spec"]["hostNetwork"] == true {
         let reason = format!("{key} has the address of its node, from which probes come");
         return Err(Unsupported { capability: Capability::Partition, reason }.into());
     }
-    let listed = json::list(pod, "/status/podIPs")
+
+    let addresses: Vec<IpAddr> = json::list(pod, "/status/podIPs")
         .iter()
-        .filter_map(|address| address["ip"].as_str()?.parse().ok());
-    let addresses: Vec<IpAddr> = if has_ended(pod) { Vec::new() } else { listed.collect() };
-    if addresses.is_empty() {
-        Err(TargetError::Missing(format!("address of {key}")))
-    } else {
-        Ok(addresses)
+        .filter_map(|address| address["ip"].as_str()?.parse().ok())
+        .collect();
+
+    // A terminated pod still lists its addresses, but another pod may have them by now.
+    if has_terminated(pod) || addresses.is_empty() {
+        return Err(TargetError::Missing(format!("address of {key}")));
     }
+    Ok(addresses)
 }
 
-fn has_ended(pod: &Value) -> bool {
+fn has_terminated(pod: &Value) -> bool {
     matches!(json::text(pod, "/status/phase"), "Succeeded" | "Failed")
 }
 
-/// A table of nftables that drops what is lost on these ways and nothing else; it takes the place
-/// of the one before. Forwarded packets bear the pods' own addresses, whatever Service they were
-/// sent to, and what the node itself sends is not forwarded.
-pub(super) fn rules(table: &str, ways: &Ways) -> String {
-    let mut rules = no_rules(table);
+/// Returns an nftables script that replaces `table` with one that drops exactly these packets.
+///
+/// The table filters forwarded packets. These carry the pods' own addresses, even if they were sent
+/// to a Service. Packets that the node itself sends are not forwarded, so they still arrive.
+pub(super) fn rules(table: &str, losses: &Ways) -> String {
+    let mut script = no_rules(table);
     let _ = writeln!(
-        rules,
+        script,
         "table inet {table} {{\n chain forward {{\n  type filter hook forward priority 0"
     );
-    for ((from, to), lost) in ways {
+
+    for ((from, to), loss) in losses {
         let family = if from.is_ipv4() { "ip" } else { "ip6" };
-        let which = match lost {
+        let sampling = match loss {
             Loss::Every => String::new(),
             Loss::OneIn(packets) => format!("numgen random mod {packets} 0 "),
         };
-        let _ = writeln!(rules, "  {family} saddr {from} {family} daddr {to} {which}drop");
+        let _ = writeln!(script, "  {family} saddr {from} {family} daddr {to} {sampling}drop");
     }
-    rules.push_str(" }\n}\n");
-    rules
+
+    script.push_str(" }\n}\n");
+    script
 }
 
-/// The table is gone, or was already.
+/// Returns an nftables script that deletes `table`. The script declares the table first, so it also
+/// succeeds if the table does not exist.
 pub(super) fn no_rules(table: &str) -> String {
     format!("table inet {table}\ndelete table inet {table}\n")
 }

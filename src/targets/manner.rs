@@ -1,24 +1,26 @@
-//! What a scenario may do to the place where it runs; the same on every target, so that a tag that
-//! is missing shows on each.
+//! How much a scenario may change the environment that it runs in.
+//!
+//! The rules are the same on every target, so a missing tag fails on all of them.
 
 use super::TargetError;
 
-/// How a scenario deals with its place.
+/// The level of access that a scenario has to its environment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Manner {
-    /// It looks: others look at the same deployment.
+    /// The scenario only reads. It shares its deployment with other scenarios (`@shared`).
     Looks,
-    /// It changes what is its own: others run on the same cluster.
+    /// The scenario changes its own deployment. Other scenarios run on the same cluster.
     Changes,
-    /// It has the cluster for itself, and disturbs everything there.
+    /// The scenario runs alone and may disrupt the whole cluster (`@disruptive`).
     Disturbs,
 }
 
 impl Manner {
-    /// Whether a verb that needs this manner may be used.
+    /// Checks that a scenario with this level may use `verb`, an operation that requires the level
+    /// `needed`.
     ///
     /// # Errors
-    /// [`TargetError::Broken`] with the tag that the scenario lacks or should not have.
+    /// [`TargetError::Broken`], which names the tag to add or remove.
     pub fn may(self, verb: &str, needed: Self) -> Result<(), TargetError> {
         let remedy = match (self, needed) {
             (Self::Looks, Self::Changes | Self::Disturbs) => {

@@ -1,5 +1,8 @@
-//! Where manifests run: one trait whose verbs are the specification's; nobody outside asks which
-//! target it is.
+//! The environments that manifests run in, behind the one trait `Target`.
+//!
+//! A target is either the built-in local cluster or a real Kubernetes cluster. The trait's
+//! operations are those of the specification, and code outside this module never asks which target
+//! it is using.
 
 mod accepted;
 mod capability;
@@ -50,6 +53,7 @@ pub use capability::{Capability, Unsupported};
 pub use capacity::{Disk, Volume};
 pub use links::{Link, Loss};
 pub use manner::Manner;
+// The name under which this function was released.
 #[doc(hidden)]
 pub use obstacle::permanent_obstacle as hopeless;
 pub use obstacle::{Obstacle, RESTARTS, permanent_obstacle};
@@ -66,14 +70,14 @@ use tokio::{
     sync::watch,
 };
 
-/// The workers of a cluster whose scenarios are all small: one for each of three Redis that must
-/// not share one.
+/// The number of worker nodes in a cluster that runs only small scenarios: one for each of three
+/// Redis servers that must not share a node.
 pub(crate) const FEW_WORKERS: usize = 3;
 
-/// The annotation of the storage class that claims get which name none.
+/// The annotation that marks the default storage class.
 pub const DEFAULT_CLASS: &str = "storageclass.kubernetes.io/is-default-class";
 
-/// The label by which policies know client pods.
+/// The label that network policies can use to select client pods.
 pub const CLIENT_LABEL: (&str, &str) = ("app.kubernetes.io/managed-by", "redis-conformance");
 
 /// Why a target failed.
@@ -82,22 +86,22 @@ pub enum TargetError {
     /// The target lacks a capability.
     #[error(transparent)]
     Unsupported(#[from] Unsupported),
-    /// The object is refused as an API server would refuse it.
+    /// An object was refused, as an API server would refuse it.
     #[error("{key} is refused at {place}: {reason}")]
     Refused {
-        /// Which object.
+        /// The refused object.
         key: ObjectKey,
-        /// Its file and line.
+        /// The file and line that define the object.
         place: Place,
-        /// The API server's words.
+        /// The API server's message.
         reason: String,
     },
-    /// A budget keeps the pod from being evicted now.
+    /// A PodDisruptionBudget currently blocks the eviction of a pod.
     #[error("{pod} may not be evicted: {reason}")]
     Kept {
-        /// Which pod.
+        /// The pod that was to be evicted.
         pod: ObjectKey,
-        /// The API server's words.
+        /// The API server's message.
         reason: String,
     },
     /// There is no such object, pod or container.
@@ -109,9 +113,9 @@ pub enum TargetError {
     /// The target itself does not work.
     #[error("{doing}")]
     Broken {
-        /// What was being done.
+        /// The operation that failed.
         doing: String,
-        /// What went wrong.
+        /// The underlying error.
         #[source]
         cause: anyhow::Error,
     },
@@ -136,7 +140,7 @@ pub struct ContainerRef {
 }
 
 impl ContainerRef {
-    /// The client pod's container in a namespace.
+    /// Returns the container of the client pod in this namespace.
     #[must_use]
     pub fn of_client(namespace: &str) -> Self {
         Self {
@@ -153,7 +157,7 @@ impl fmt::Display for ContainerRef {
     }
 }
 
-/// Which process a container is running: proof that a fault happened is a change of this.
+/// Identifies the process that a container is running. A change proves that a fault took effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
     /// The pod's UID.
@@ -164,57 +168,59 @@ pub struct Process {
     pub started: SystemTime,
 }
 
-/// What a command in a container answered.
+/// The result of a command that ran in a container.
 #[derive(Clone, Debug)]
 pub struct ExecOutput {
-    /// The exit code; 128 + signal where a signal ended it.
+    /// The exit code, or 128 + the signal's number if a signal killed the command.
     pub code: i32,
-    /// Its standard output.
+    /// The command's standard output.
     pub stdout: Vec<u8>,
-    /// Its standard error.
+    /// The command's standard error.
     pub stderr: Vec<u8>,
 }
 
 /// A program started in a container, with its input and output attached.
 pub struct Attached {
-    /// Its standard input; shut it down to end the program.
+    /// The program's standard input. Shut it down to end the program.
     pub stdin: Pin<Box<dyn AsyncWrite + Send>>,
-    /// Its standard output.
+    /// The program's standard output.
     pub stdout: Pin<Box<dyn AsyncRead + Send>>,
 }
 
-/// How a container is ended from within its node.
+/// The signal with which a node terminates a container.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kill {
-    /// SIGTERM to the main process: it may save first.
+    /// SIGTERM to the main process, which may save its data first.
     Term,
-    /// SIGKILL: it cannot.
+    /// SIGKILL, which leaves no time to save.
     Kill,
 }
 
-/// What becomes of a container that has ended, or else after its next end.
+/// An instruction that overrides a container's restart policy.
+///
+/// It applies at once to a container that has exited, and otherwise after the next exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Order {
-    /// It stays stopped, without a name or an address, until the next order.
+    /// Stay stopped, without a name or an address, until the next order.
     Stop,
-    /// It starts once, without a back-off.
+    /// Start once, without a back-off.
     Start,
-    /// The same, without the files that it has written outside its volumes.
+    /// Like `Start`, but discard the files that the container wrote outside its volumes.
     Recreate,
-    /// Its pod is about to be deleted, as by `docker compose down`. The next pod of its service
+    /// The pod is about to be deleted, as by `docker compose down`. The next pod of its service
     /// gets its address, and no service starts until all such pods are gone.
     Remove,
 }
 
-/// What a target that is its own kubelet may leave out.
+/// The waits that a target may shorten if it implements the kubelet itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Skip {
     /// A container is ready as soon as all its probes pass.
     pub(crate) probe_delays: bool,
     /// A container that crashes restarts sooner.
     pub(crate) back_offs: bool,
-    /// A frequent readiness probe that passes runs only as often as it must fail in a row.
+    /// A frequent readiness probe that passes runs only once per `failureThreshold` periods.
     pub(crate) repeated_probes: bool,
 }
 
@@ -223,119 +229,127 @@ impl Skip {
         Self { probe_delays: true, back_offs: true, repeated_probes: true };
 }
 
-/// What `apply` came to.
+/// The result of [`Target::apply`]: how the running objects differ from the manifests.
 #[derive(Clone, Debug, Default)]
 pub struct Applied {
-    /// Containers that are not started since nothing here stands for their image.
+    /// Containers that are not started, because neither their image nor a stand-in is available.
     pub without_program: Vec<WithoutProgram>,
-    /// Containers for whose image a fixture of ours stands.
+    /// Containers in which one of our fixture programs replaces the image.
     pub fixtures: Vec<Fixture>,
-    /// Images that came from a registry, with all that is in them; of others only the main program
-    /// is known.
+    /// Images that were pulled from a registry, so all their files are present. For other images
+    /// only the main program is known.
     pub pulled: BTreeSet<String>,
-    /// Images for which a program of this machine runs.
+    /// Images that are replaced by a program of this machine.
     pub stand_ins: BTreeSet<String>,
-    /// Objects and fields that this target does not carry out though it accepts them (a
-    /// ServiceMonitor without its CRD); one sentence each.
+    /// One sentence for each object or field that the target accepts but ignores, such as a
+    /// ServiceMonitor without its CRD.
     pub remarks: Vec<String>,
-    /// How what runs differs from what the objects ask for.
+    /// The differences between the running deployment and the manifests.
     pub assumed: Vec<Assumption>,
 }
 
 impl Applied {
-    /// Adds a record that reports also show as a remark.
-    fn announce(&mut self, record: Assumption) {
-        self.remarks.push(record.text.clone());
-        self.assumed.push(record);
+    /// Records an assumption, and also adds its text to the remarks that reports show.
+    fn announce(&mut self, assumption: Assumption) {
+        self.remarks.push(assumption.text.clone());
+        self.assumed.push(assumption);
     }
 
-    /// The text of the record that another version of Redis runs for this image.
+    /// Returns the text of the assumption that another Redis version runs for this image, if there
+    /// is one.
     pub(crate) fn other_version(&self, image: &str) -> Option<&String> {
         self.assumed
             .iter()
-            .find(|record| record.kind == Kind::OtherVersion && record.subject == image)
-            .map(|record| &record.text)
+            .find(|assumption| assumption.kind == Kind::OtherVersion && assumption.subject == image)
+            .map(|assumption| &assumption.text)
     }
 
     /// Whether the stand-in may be newer than the image. A tag such as `7` means the latest 7.x,
     /// unless a digest pins it.
     pub(crate) fn may_run_later_version(&self, image: &str) -> bool {
-        self.other_version(image).is_some() || self.stand_ins.contains(image) && image.contains('@')
+        let has_digest = image.contains('@');
+        self.other_version(image).is_some() || (has_digest && self.stand_ins.contains(image))
     }
 
-    /// The container, if it is not started.
+    /// Returns the entry for a container that was not started; `None` for any other container.
     #[must_use]
     pub fn left_out(&self, owner: &ObjectKey, container: &str) -> Option<&WithoutProgram> {
         self.without_program
             .iter()
-            .find(|without| without.owner == *owner && without.container == container)
+            .find(|entry| entry.owner == *owner && entry.container == container)
     }
 }
 
-/// A container that a fixture program of ours stands in for.
+/// A container in which one of our fixture programs replaces the image.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fixture {
-    /// The object whose template has it.
+    /// The object whose pod template has the container.
     pub owner: ObjectKey,
-    /// The fixture's name: `dispatcher`.
+    /// The fixture's name, such as `dispatcher`.
     pub program: String,
 }
 
-/// A container that cannot run here.
+/// A container that cannot run, because neither its image nor a stand-in is available.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WithoutProgram {
-    /// The object whose template has it.
+    /// The object whose pod template has the container.
     pub owner: ObjectKey,
     /// The container's name.
     pub container: String,
-    /// Its image.
+    /// The container's image.
     pub image: String,
-    /// Why the image did not come from its registry, and what to do; nothing where none was asked.
+    /// Why the pull failed, and what to do about it. `None` if no registry was asked.
     pub reason: Option<String>,
 }
 
-/// One place where a manifest set runs: a cluster of its own, or namespaces of its own on a shared
-/// one.
+/// An environment that runs one manifest set: a dedicated cluster, or dedicated namespaces on a
+/// shared cluster.
 ///
-/// Objects go in and come out as the API server's JSON, status included, so that steps read the
-/// same fields everywhere.
+/// Objects are passed and returned as the API server's JSON, including their status, so steps read
+/// the same fields on every target.
 #[async_trait]
 pub trait Target: Send + Sync {
-    /// For the report only.
+    /// Returns the target's name. Use it only in reports.
     fn name(&self) -> &'static str;
 
-    /// Whether the target can do this here and now; found by trying, not by the target's name.
-    /// [`TargetError::Unsupported`] where it cannot, anything else where that could not be found
-    /// out.
+    /// Checks that the target has this capability right now. The answer comes from a probe, not
+    /// from the target's name.
+    ///
+    /// Fails with [`TargetError::Unsupported`] if the capability is missing. Any other error means
+    /// that the check was inconclusive.
     async fn capability(&self, capability: Capability) -> Result<(), TargetError>;
 
-    /// Server-side apply of all objects; controllers then do their part in the background.
+    /// Applies all objects with server-side apply. Controllers then reconcile them in the
+    /// background.
     async fn apply(&self, objects: &[Object]) -> Result<Applied, TargetError>;
 
-    /// The live object, status included.
+    /// Returns the live object with its status, or `None` if it does not exist.
     async fn get(&self, key: &ObjectKey) -> Result<Option<Value>, TargetError>;
 
-    /// All live objects of a kind (`Pod`, `Event`, `EndpointSlice` …), in one namespace or in all.
-    /// Of nodes those that are for what is tested, and not those for a control plane or for clients
-    /// alone.
+    /// Lists the live objects of a kind (`Pod`, `Event`, `EndpointSlice` …) in one namespace, or in
+    /// all.
+    ///
+    /// A list of nodes has only those that run the deployment under test. Nodes reserved for the
+    /// control plane or for clients are left out.
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError>;
 
-    /// A counter that moves with every change of any live object: waits wake by it.
+    /// Returns a counter that changes whenever any live object does. Waits use it to wake up.
     fn changes(&self) -> watch::Receiver<u64>;
 
-    /// Deletes an object as `kubectl delete` does; `grace` replaces the object's own grace period
-    /// (0 is `--force`). Returns once the deletion is accepted. A pod's frozen containers are
-    /// killed at once if it is deleted by force, so that clients see a crash and not a hang.
+    /// Deletes an object like `kubectl delete`, and returns once the deletion is accepted.
+    ///
+    /// `grace` overrides the object's grace period; 0 means `--force`. A forced deletion kills a
+    /// pod's frozen containers at once, so that clients see a crash and not a hang.
     async fn delete(&self, key: &ObjectKey, grace: Option<Duration>) -> Result<(), TargetError>;
 
-    /// Asks once for a pod's eviction; [`TargetError::Kept`] while a budget keeps it. Returns once
-    /// the eviction is accepted.
+    /// Requests the eviction of a pod once, and returns when it is accepted. Fails with
+    /// [`TargetError::Kept`] while a PodDisruptionBudget blocks it.
     async fn evict(&self, pod: &ObjectKey) -> Result<(), TargetError>;
 
-    /// A JSON merge patch, refused as an API server would refuse it.
+    /// Applies a JSON merge patch, or refuses it as an API server would.
     async fn patch(&self, key: &ObjectKey, patch: &Value) -> Result<Value, TargetError>;
 
-    /// Runs a command in a container and waits for its end.
+    /// Runs a command in a container and waits for it to exit.
     async fn exec(
         &self,
         container: &ContainerRef,
@@ -343,20 +357,20 @@ pub trait Target: Send + Sync {
         stdin: &[u8],
     ) -> Result<ExecOutput, TargetError>;
 
-    /// Starts a command in a container and keeps its input and output.
+    /// Starts a command in a container and attaches to its input and output.
     async fn attach(
         &self,
         container: &ContainerRef,
         command: &[&str],
     ) -> Result<Attached, TargetError>;
 
-    /// What the container wrote to standard output and error, of the running or of the previous
-    /// instance.
+    /// Returns the standard output and error of the container's current or `previous` instance.
     async fn logs(&self, container: &ContainerRef, previous: bool) -> Result<Vec<u8>, TargetError>;
 
-    /// The log of the running instance from its start, as `kubectl logs -f` streams it. It ends
-    /// with the instance's last line, even if the pod is deleted meanwhile.
-    /// [`TargetError::Missing`] if the container is not running.
+    /// Streams the log of the running instance from its start, like `kubectl logs -f`.
+    ///
+    /// The stream ends with the instance's last line, even if the pod is deleted meanwhile. Fails
+    /// with [`TargetError::Missing`] if the container is not running.
     async fn follow_logs(
         &self,
         container: &ContainerRef,
@@ -365,99 +379,97 @@ pub trait Target: Send + Sync {
         Err(Unsupported { capability: Capability::Field("follow-logs".into()), reason }.into())
     }
 
-    /// The container's main process as it is now.
+    /// Identifies the container's current main process.
     async fn process(&self, container: &ContainerRef) -> Result<Process, TargetError>;
 
     /// Sends the signal to the container's main process from its node.
     async fn kill(&self, container: &ContainerRef, how: Kill) -> Result<(), TargetError>;
 
-    /// Decides whether a container starts again, in place of its restart policy. It sends no
+    /// Overrides the restart policy that decides whether the container starts again. Sends no
     /// signal.
     async fn order(&self, _container: &ContainerRef, _order: Order) -> Result<(), TargetError> {
         let reason =
             "a kubelet restarts every container that ends; use the target local or docker".into();
-        Err(Unsupported { capability: Capability::Field("stopped containers".into()), reason }
-            .into())
+        let capability = Capability::Field("stopped containers".into());
+        Err(Unsupported { capability, reason }.into())
     }
 
     /// Stops every process of the container (SIGSTOP); its sockets stay open.
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError>;
 
-    /// Whether the container's main process is there and stands still.
+    /// Whether the container's main process exists and is stopped.
     async fn is_frozen(&self, container: &ContainerRef) -> Result<bool, TargetError>;
 
-    /// Lets a frozen container run on.
+    /// Resumes a frozen container.
     async fn thaw(&self, container: &ContainerRef) -> Result<(), TargetError>;
 
-    /// Drops packets of these links without a word, of connections that stand as of new ones. A
-    /// link is between the addresses that its pods have now; what comes from their nodes, probes
-    /// among it, still arrives.
+    /// Silently drops packets on these links, for both established and new connections.
+    ///
+    /// A link connects the addresses that its pods have now. Traffic from their nodes, including
+    /// probes, still arrives.
     async fn cut(&self, links: &[Link], _lost: Loss) -> Result<(), TargetError> {
-        Err(no_partition(links).into())
+        Err(partition_unsupported(links).into())
     }
 
-    /// Lets all packets through again; a link that loses none stays as it is.
+    /// Stops dropping packets on these links. A link that is not cut is left alone.
     async fn heal(&self, links: &[Link]) -> Result<(), TargetError> {
-        Err(no_partition(links).into())
+        Err(partition_unsupported(links).into())
     }
 
-    /// Takes a node's power: its processes are gone, the control plane notices by and by.
+    /// Powers a node off. Its processes die, and the control plane notices some time later.
     async fn stop_node(&self, node: &str) -> Result<(), TargetError> {
-        Err(no_node_faults(node).into())
+        Err(node_faults_unsupported(node).into())
     }
 
-    /// Gives it back: its pods' containers are restarted from what the node's disks kept.
+    /// Powers a node on again. Its pods' containers restart with the data that survived on its
+    /// disks.
     async fn start_node(&self, node: &str) -> Result<(), TargetError> {
-        Err(no_node_faults(node).into())
+        Err(node_faults_unsupported(node).into())
     }
 
     /// Stops everything at once, keeps only volumes, and starts again.
     async fn restart_everything(&self) -> Result<(), TargetError>;
 
-    /// A client pod in the namespace, ready, whose container has this program at
-    /// `/usr/local/bin/redis-conformance`; made at the first call.
+    /// Returns the container of a ready client pod in the namespace. The first call creates the
+    /// pod.
+    ///
+    /// The container has this program at `/usr/local/bin/redis-conformance`.
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError>;
 
-    /// Another client pod, with this name and only these labels, so that network policies take it
-    /// for an application. The caller deletes it.
+    /// Starts another client pod with this name and only these labels, so that network policies
+    /// treat it as an application. The caller deletes it.
     async fn client_with_labels(
         &self,
         container: &ContainerRef,
         _labels: &Value,
     ) -> Result<(), TargetError> {
-        Err(Unsupported {
-            capability: Capability::NetworkPolicies,
-            reason: format!("it cannot start {container}"),
-        }
-        .into())
+        let reason = format!("it cannot start {container}");
+        Err(Unsupported { capability: Capability::NetworkPolicies, reason }.into())
     }
 
-    /// The name under which a client pod here reaches what the manifests call by that host:
-    /// namespaces may have other names.
+    /// Translates a host name from the manifests to the name that a client pod must use on this
+    /// target, where namespaces may have been renamed.
     fn host(&self, name: &str) -> String {
         name.to_owned()
     }
 
-    /// From now on these waits are shortened, if the target is its own kubelet.
+    /// Shortens these waits from now on, if the target implements the kubelet itself.
     fn skip_waits(&self, _skip: Skip) {}
 
-    /// When the pod would have been ready on a cluster, if it became ready early since then.
+    /// Returns the time at which a real cluster would have reported the pod ready, if skipped waits
+    /// made it ready earlier.
     fn skipped_until(&self, _pod: &ObjectKey) -> Option<std::time::Instant> {
         None
     }
 
-    /// From now on the directories of new volumes belong to root and only root may write, as on a
-    /// fresh block device.
+    /// Makes all future volumes root-owned and writable only by root, like a fresh block device.
     async fn new_volumes_belong_to_root(&self) -> Result<(), TargetError> {
-        Err(Unsupported {
-            capability: Capability::RootOwnedVolumes,
-            reason: "its storage makes directories that everybody may write".into(),
-        }
-        .into())
+        let reason = "its storage makes directories that everybody may write".into();
+        Err(Unsupported { capability: Capability::RootOwnedVolumes, reason }.into())
     }
 
-    /// What a container tried and this machine refused, although a cluster would allow it. The
-    /// scenario then proves nothing.
+    /// Returns an operation of a container that this machine refused although a cluster would allow
+    /// it. If there is one, the scenario proves nothing.
     async fn limit_hit(&self) -> Option<Unsupported> {
         None
     }
@@ -468,13 +480,13 @@ pub trait Target: Send + Sync {
         false
     }
 
-    /// The volumes that an image declares; `None` if the image itself is not at hand.
+    /// Returns the volumes that an image declares; `None` if the real image is not available.
     async fn image_volumes(&self, _image: &str) -> Option<Vec<std::path::PathBuf>> {
         None
     }
 
-    /// The bytes of memory and of disk that are free for data. Unsupported where the nodes are not
-    /// on this machine.
+    /// Returns how many bytes of data fit into both the free memory and the free disk space.
+    /// Unsupported if the nodes are not on this machine.
     async fn room(&self) -> Result<u64, TargetError> {
         Err(capacity::no_room())
     }
@@ -485,13 +497,13 @@ pub trait Target: Send + Sync {
         self.capability(Capability::MemoryLimit).await
     }
 
-    /// From now on each new volume is a file system of its own. Its files count as memory, so
-    /// memory limits are lifted.
+    /// Gives each future volume its own file system. Its files count as memory, so memory limits
+    /// are lifted.
     async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
         Err(capacity::no_volume_size())
     }
 
-    /// The resizable volume that holds this directory of a running container.
+    /// Returns the resizable volume that holds this directory of a running container.
     async fn volume(
         &self,
         _container: &ContainerRef,
@@ -500,32 +512,29 @@ pub trait Target: Send + Sync {
         Err(capacity::no_volume_size())
     }
 
-    /// Watches the volume that holds this directory. When the pod's processes have ended, what they
-    /// did not sync is dropped.
+    /// Watches the volume that holds this directory. When the pod's processes have exited, their
+    /// unsynced data is dropped.
     async fn watch_disk(
         &self,
         _container: &ContainerRef,
         _directory: &str,
     ) -> Result<watch::Receiver<Disk>, TargetError> {
-        Err(Unsupported {
-            capability: Capability::PowerLoss,
-            reason: "a killed process keeps its node's page cache".into(),
-        }
-        .into())
+        let reason = "a killed process keeps its node's page cache".into();
+        Err(Unsupported { capability: Capability::PowerLoss, reason }.into())
     }
 
-    /// The command line with which a person opens a shell in the running container, from a terminal
-    /// outside of this program.
+    /// Returns the command line that opens a shell in the running container from the user's own
+    /// terminal.
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
         let reason = format!("no terminal reaches {container} from outside");
         Err(Unsupported { capability: Capability::Shell, reason }.into())
     }
 
-    /// Takes everything down and waits until it is gone.
+    /// Tears everything down and waits until it is gone.
     async fn down(&self) -> Result<(), TargetError>;
 }
 
-fn no_partition(links: &[Link]) -> Unsupported {
+fn partition_unsupported(links: &[Link]) -> Unsupported {
     let links: Vec<String> = links.iter().map(ToString::to_string).collect();
     Unsupported {
         capability: Capability::Partition,
@@ -533,7 +542,7 @@ fn no_partition(links: &[Link]) -> Unsupported {
     }
 }
 
-fn no_node_faults(node: &str) -> Unsupported {
+fn node_faults_unsupported(node: &str) -> Unsupported {
     Unsupported {
         capability: Capability::NodeFaults,
         reason: format!("it has no power over node {node}"),

@@ -1,21 +1,39 @@
-//! Why a pod will never become ready by waiting, as its status shows.
+//! Detects from a pod's status that it will never become ready, so that waiting for it can stop.
 
 use super::status::{ContainerKind, ContainerState, ContainerStatus, Exit};
 use serde_json::Value;
 
-/// Twice may be a race with another pod at the start; three ends in a row are the container's own.
+/// The number of restarts after which a failing container counts as crash-looping.
+///
+/// Two exits may come from a startup race with another pod. Three in a row are the container's own
+/// fault.
 pub const RESTARTS: u64 = 2;
 
 const CRASH_LOOP: &str = "crash-loops";
 
-/// Why a pod will never become ready by waiting.
+/// Parts of error messages that mean that the kubelet or the container runtime was slow, and will
+/// try again.
+const TRANSIENT_ERRORS: &[&str] = &[
+    "timed out waiting for the condition",
+    "have not yet been read at least once",
+    "context deadline exceeded",
+    "is reserved for",
+];
+
+/// Parts of a container runtime's error messages for a program that is missing or not executable.
+/// The next start will fail in the same way.
+const NOT_RUNNABLE_ERRORS: &[&str] =
+    &["executable file not found", "no such file or directory", "permission denied"];
+
+/// The reason why a pod will never become ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
-    /// The container, and what the cluster says of it.
+    /// A message with the container's name and the error that the cluster reports.
     pub words: String,
-    /// The manifests ask for something that is not in them, and may be elsewhere.
+    /// Whether the manifests refer to something that they do not contain, and that may exist
+    /// elsewhere.
     pub missing: bool,
-    /// The container that crash-loops, or whose program cannot run.
+    /// The name of the container that crash-loops, or whose program cannot run.
     pub ending: Option<String>,
 }
 
@@ -25,90 +43,103 @@ impl Obstacle {
         self.words.contains(CRASH_LOOP)
     }
 
-    fn of(words: String) -> Self {
-        Self { words, missing: false, ending: None }
+    fn new(message: String) -> Self {
+        Self { words: message, missing: false, ending: None }
+    }
+
+    fn for_failing_container(container: &str, message: String) -> Self {
+        Self { ending: Some(container.to_owned()), ..Self::new(message) }
+    }
+
+    fn for_crash_loop(container: &str, last_exit: Exit<'_>) -> Self {
+        let Exit { reason, code, message, .. } = last_exit;
+        let details = message.trim();
+        let colon = if details.is_empty() { "" } else { ": " };
+        let message = format!(
+            "container {container} {CRASH_LOOP}: {reason} with exit code {code}{colon}{details}"
+        );
+        Self::for_failing_container(container, message)
     }
 }
 
-/// What a kubelet or container runtime says of a container that it will try again: it was late
-/// itself.
-const PASSES: &[&str] = &[
-    "timed out waiting for the condition",
-    "have not yet been read at least once",
-    "context deadline exceeded",
-    "is reserved for",
-];
-
-/// What a container runtime says of a program that is not there or may not run: the next start ends
-/// in the same way.
-const NOT_RUNNABLE: &[&str] =
-    &["executable file not found", "no such file or directory", "permission denied"];
-
-/// A reason that no waiting fixes: a container has been started again `restarts` times and ends
-/// again, its program cannot run, or what it asks for is not there. Only of the container `main`
-/// its image counts.
+/// Returns the first problem of a pod that waiting will not fix.
+///
+/// That is a container that still crashes after `restarts` restarts, one whose program cannot run,
+/// or one that needs something that does not exist. A missing image counts for the container named
+/// `main`, and for an init container if the registry is unreachable.
 #[must_use]
 pub fn permanent_obstacle(pod: &Value, main: &str, restarts: u64) -> Option<Obstacle> {
     ContainerStatus::all(pod).find_map(|status| status.obstacle(status.name == main, restarts))
 }
 
 impl ContainerStatus<'_> {
-    /// As [`permanent_obstacle`], for this container alone.
+    /// Like [`permanent_obstacle`], but for this container alone.
     pub(crate) fn obstacle(&self, needs_image: bool, restarts: u64) -> Option<Obstacle> {
         let name = self.name;
-        let ending =
-            |words| Some(Obstacle { ending: Some(name.to_owned()), ..Obstacle::of(words) });
-        if let Some(message) = self.not_runnable() {
-            return ending(format!("container {name} cannot start: {message}"));
+        if let Some(error) = self.not_runnable_error() {
+            let message = format!("container {name} cannot start: {error}");
+            return Some(Obstacle::for_failing_container(name, message));
         }
+
         let ContainerState::Waiting { reason, message } = self.state else { return None };
-        let waiting = |missing| {
-            Some(Obstacle { missing, ..Obstacle::of(format!("container {name}: {message}")) })
-        };
+        let is_transient = TRANSIENT_ERRORS.iter().any(|error| message.contains(error));
         match reason {
             "CreateContainerConfigError" | "RunContainerError" | "CreateContainerError"
-                if PASSES.iter().any(|words| message.contains(words)) =>
+                if is_transient =>
             {
                 None
             }
-            "CreateContainerConfigError" => waiting(message.contains("not found")),
+            "CreateContainerConfigError" => Some(Obstacle {
+                missing: message.contains("not found"),
+                ..Obstacle::new(format!("container {name}: {message}"))
+            }),
             "RunContainerError" | "CreateContainerError" | "InvalidImageName" => {
-                Some(Obstacle::of(format!("container {name}: {reason}: {message}")))
+                Some(Obstacle::new(format!("container {name}: {reason}: {message}")))
             }
             "CrashLoopBackOff" if self.restarts >= restarts => {
-                let Exit { reason, code, message, .. } = self.last_exit.unwrap_or_default();
-                let colon = if message.trim().is_empty() { "" } else { ": " };
-                ending(format!(
-                    "container {name} {CRASH_LOOP}: {reason} with exit code {code}{colon}{}",
-                    message.trim()
-                ))
+                Some(Obstacle::for_crash_loop(name, self.last_exit.unwrap_or_default()))
             }
-            _ if needs_image && self.lacks_image() => waiting(true),
-            _ if self.kind == ContainerKind::Init && self.lacks_registry() => waiting(true),
+            _ if self.is_blocked_by_image(needs_image) => Some(Obstacle {
+                missing: true,
+                ..Obstacle::new(format!("container {name}: {message}"))
+            }),
             _ => None,
         }
     }
 
-    /// The obstacle of a container that must keep running, if it has exited and its restart policy
-    /// leaves it stopped.
+    /// For a container that must keep running: returns an obstacle if it has exited and its restart
+    /// policy leaves it stopped.
     pub(crate) fn stays_stopped(&self) -> Option<Obstacle> {
-        let exit = self.exit().filter(|_| self.is_left_stopped())?;
-        let words =
-            format!("container {} exited with code {} and is not restarted", self.name, exit.code);
-        Some(Obstacle { ending: Some(self.name.to_owned()), ..Obstacle::of(words) })
+        if !self.is_left_stopped() {
+            return None;
+        }
+
+        let name = self.name;
+        let code = self.exit()?.code;
+        let message = format!("container {name} exited with code {code} and is not restarted");
+        Some(Obstacle::for_failing_container(name, message))
     }
 
-    /// The error of a container whose program cannot run.
-    fn not_runnable(&self) -> Option<&str> {
-        let exit = self
-            .exit()
-            .into_iter()
-            .chain(self.last_exit)
-            .find(|exit| exit.reason == "StartError" && !self.is_running())?;
-        NOT_RUNNABLE
-            .iter()
-            .any(|words| exit.message.to_lowercase().contains(words))
-            .then_some(exit.message)
+    fn is_blocked_by_image(&self, needs_image: bool) -> bool {
+        if needs_image && self.lacks_image() {
+            return true;
+        }
+        self.kind == ContainerKind::Init && self.lacks_registry()
+    }
+
+    /// Returns the runtime's error if the container's program is missing or not executable.
+    fn not_runnable_error(&self) -> Option<&str> {
+        if self.is_running() {
+            return None;
+        }
+
+        let mut exits = [self.exit(), self.last_exit].into_iter().flatten();
+        let failed_start = exits.find(|exit| exit.reason == "StartError")?;
+
+        let lowercase_message = failed_start.message.to_lowercase();
+        let is_permanent =
+            NOT_RUNNABLE_ERRORS.iter().any(|error| lowercase_message.contains(error));
+        is_permanent.then_some(failed_start.message)
     }
 }
 

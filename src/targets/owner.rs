@@ -1,29 +1,33 @@
-//! Finds the workload that a live pod belongs to.
+//! Decides whether a live pod belongs to a workload.
 
-use crate::manifest::ObjectKey;
+use crate::manifest::{ObjectKey, json};
 use serde_json::Value;
 
-/// Whether the live pod was made for the workload, by its owner: a neighbour may have the same
-/// labels, or a name that begins alike. A pod that names no owner is known by its name.
+/// Whether the live pod was created for the workload.
+///
+/// The pod's owner reference decides, because a pod of another workload may have the same labels or
+/// a similar name. A pod without an owner is matched by its name.
 pub(crate) fn is_of(pod: &Value, workload: &ObjectKey) -> bool {
-    let hashed = |name: &str| {
-        name.strip_prefix(&format!("{}-", workload.name))
-            .is_some_and(|rest| !rest.is_empty() && !rest.contains('-'))
-    };
-    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
     if pod["metadata"]["namespace"] != workload.namespace.as_str() {
         return false;
     }
-    let Some(owner) =
-        pod["metadata"]["ownerReferences"].as_array().and_then(|owners| owners.first())
-    else {
-        return name == workload.name;
+
+    let Some(owner) = json::list(pod, "/metadata/ownerReferences").first() else {
+        return json::text(pod, "/metadata/name") == workload.name;
     };
-    let (kind, owner) =
-        (owner["kind"].as_str().unwrap_or_default(), owner["name"].as_str().unwrap_or_default());
+    let owner_kind = owner["kind"].as_str().unwrap_or_default();
+    let owner_name = owner["name"].as_str().unwrap_or_default();
+
+    // Deployments and CronJobs own their pods indirectly.
     match workload.kind.as_str() {
-        "Deployment" => kind == "ReplicaSet" && hashed(owner),
-        "CronJob" => kind == "Job" && hashed(owner),
-        of => kind == of && owner == workload.name,
+        "Deployment" => owner_kind == "ReplicaSet" && is_generated_name(owner_name, workload),
+        "CronJob" => owner_kind == "Job" && is_generated_name(owner_name, workload),
+        kind => owner_kind == kind && owner_name == workload.name,
     }
+}
+
+/// Whether `name` is the workload's name followed by one generated suffix, as in `redis-5d4f8c`.
+fn is_generated_name(name: &str, workload: &ObjectKey) -> bool {
+    let prefix = format!("{}-", workload.name);
+    name.strip_prefix(&prefix).is_some_and(|suffix| !suffix.is_empty() && !suffix.contains('-'))
 }

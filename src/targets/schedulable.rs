@@ -1,29 +1,33 @@
-//! Which nodes take ordinary pods now, read from a node alike on every target.
+//! Decides from their Node objects which nodes can run ordinary pods. All targets use this code.
 
 use crate::manifest::json;
 use serde_json::Value;
 
-/// Whether a pod that tolerates nothing in particular can be put there.
+/// Whether a pod without tolerations can be scheduled on the node.
 pub(super) fn takes_pods(node: &Value) -> bool {
-    let is_free =
-        json::list(node, "/spec/taints").iter().all(|taint| taint["effect"] == "PreferNoSchedule");
-    is_free && json::holds(node, "Ready") && node["spec"]["unschedulable"] != true
+    let has_blocking_taint =
+        json::list(node, "/spec/taints").iter().any(|taint| taint["effect"] != "PreferNoSchedule");
+    let is_cordoned = node["spec"]["unschedulable"] == true;
+    json::holds(node, "Ready") && !has_blocking_taint && !is_cordoned
 }
 
-/// Whether so many nodes take pods; the error says which do.
+/// Checks that at least `wanted` nodes are schedulable. The error names those that are.
 pub(super) fn enough<'a>(
     nodes: impl IntoIterator<Item = &'a Value>,
     wanted: u32,
 ) -> Result<(), String> {
-    let free: Vec<&str> = nodes
+    let schedulable: Vec<&str> = nodes
         .into_iter()
         .filter(|node| takes_pods(node))
         .map(|node| json::text(node, "/metadata/name"))
         .collect();
-    match &free[..] {
-        enough if enough.len() >= wanted as usize => Ok(()),
-        [] => Err("no node takes pods now".into()),
-        few => Err(format!("of its nodes only {} takes pods now", few.join(", "))),
+
+    if schedulable.len() >= wanted as usize {
+        Ok(())
+    } else if schedulable.is_empty() {
+        Err("no node takes pods now".into())
+    } else {
+        Err(format!("of its nodes only {} takes pods now", schedulable.join(", ")))
     }
 }
 

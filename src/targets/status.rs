@@ -1,22 +1,22 @@
-//! Reads the statuses of a pod's containers. Kubernetes reports a native sidecar among the init
-//! containers.
+//! Parses the container statuses of a live pod.
+//!
+//! Kubernetes reports a native sidecar among the init containers. This module tells the two apart.
 
 use crate::manifest::json::{list, text};
 use serde::Serialize;
 use serde_json::Value;
 use std::fmt;
 
-/// The message of an exit after which the restart policy of a Compose service leaves the container
-/// stopped.
+/// The exit message of a container that the restart policy of its Compose service leaves stopped.
 pub(crate) const LEFT_STOPPED: &str = "its restart policy leaves it stopped";
-/// The message of a failure after which Docker would leave the container stopped, and the run
-/// starts it again.
+/// The exit message of a failed container that Docker would leave stopped, but that this run
+/// restarts.
 pub(crate) const RETRIED: &str = "it is retried against its restart policy";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum ContainerKind {
-    /// It runs to its end before the next container starts.
+    /// An init container. It runs to completion before the next container starts.
     Init,
     /// An init container with `restartPolicy: Always`. It runs as long as the pod.
     Sidecar,
@@ -27,12 +27,12 @@ pub(crate) enum ContainerKind {
 /// How one run of a container ended.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Exit<'p> {
-    /// `Completed`, `Error`, `OOMKilled`.
+    /// For example `Completed`, `Error` or `OOMKilled`.
     pub(crate) reason: &'p str,
     pub(crate) code: i32,
     pub(crate) message: &'p str,
     pub(crate) finished_at: &'p str,
-    /// Its status has the message [`RETRIED`], which `message` leaves out.
+    /// Whether the status had the message [`RETRIED`]. In that case `message` is empty.
     #[serde(skip)]
     pub(crate) is_retried: bool,
 }
@@ -51,65 +51,62 @@ impl Default for ContainerState<'_> {
     }
 }
 
-/// The default is that of a container which the kubelet has not reported yet.
+/// The status of one container. The default value describes a container that the kubelet has not
+/// reported yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct ContainerStatus<'p> {
     pub(crate) name: &'p str,
     pub(crate) kind: ContainerKind,
-    /// `containerd://…`; empty before its first start.
+    /// The runtime's id, such as `containerd://…`. Empty before the first start.
     pub(crate) id: &'p str,
     pub(crate) ready: bool,
-    /// Its startup probe has passed.
+    /// Whether the startup probe has passed.
     pub(crate) started: bool,
     pub(crate) restarts: u64,
     pub(crate) state: ContainerState<'p>,
-    /// The end of the run before this one.
+    /// How the previous run ended.
     pub(crate) last_exit: Option<Exit<'p>>,
 }
 
 impl<'p> ContainerStatus<'p> {
-    /// Those of all containers, in the order in which they start.
+    /// Returns the statuses of all containers, in start order.
     pub(crate) fn all(pod: &'p Value) -> impl Iterator<Item = Self> + Clone {
-        let init = list(pod, "/status/initContainerStatuses").iter().map(move |status| {
-            let is_sidecar = container_spec(pod, text(status, "/name"))
-                .is_some_and(|spec| spec["restartPolicy"] == "Always");
-            Self::read(
-                status,
-                if is_sidecar { ContainerKind::Sidecar } else { ContainerKind::Init },
-            )
-        });
-        init.chain(
-            list(pod, "/status/containerStatuses")
-                .iter()
-                .map(|status| Self::read(status, ContainerKind::Main)),
-        )
+        let init = list(pod, "/status/initContainerStatuses")
+            .iter()
+            .map(move |status| Self::parse(status, init_container_kind(pod, status)));
+        let main = list(pod, "/status/containerStatuses")
+            .iter()
+            .map(|status| Self::parse(status, ContainerKind::Main));
+        init.chain(main)
     }
 
-    /// Those of the containers that run as long as the pod.
+    /// Returns the statuses of the main containers and sidecars, which run as long as the pod.
     pub(crate) fn lasting(pod: &'p Value) -> impl Iterator<Item = Self> + Clone {
         Self::all(pod).filter(|status| status.kind != ContainerKind::Init)
     }
 
+    /// Returns the status of the named container, or the default if the pod reports none.
     pub(crate) fn of(pod: &'p Value, container: &str) -> Self {
         Self::all(pod).find(|status| status.name == container).unwrap_or_default()
     }
 
-    /// That of a pod with one container.
+    /// Returns the status of the first main container. Meant for pods that have only one.
     pub(crate) fn only(pod: &'p Value) -> Self {
         Self::all(pod).find(|status| status.kind == ContainerKind::Main).unwrap_or_default()
     }
 
-    /// Those that keep this container from starting: earlier init containers and sidecars that have
-    /// not done their part.
+    /// Returns the earlier containers that keep this one from starting: init containers that have
+    /// not completed, and sidecars that have not started.
     pub(crate) fn awaited_by(pod: &'p Value, container: &str) -> impl Iterator<Item = Self> {
-        let own = Self::of(pod, container);
-        let has_run = own.restarts > 0 || !matches!(own.state, ContainerState::Waiting { .. });
-        Self::all(pod).take_while(move |status| status.name != container).filter(move |status| {
-            match status.kind {
-                ContainerKind::Init => !status.ready,
-                ContainerKind::Sidecar => !status.started && !has_run,
-                ContainerKind::Main => false,
-            }
+        let own_status = Self::of(pod, container);
+        let is_waiting = matches!(own_status.state, ContainerState::Waiting { .. });
+        let has_run = own_status.restarts > 0 || !is_waiting;
+
+        let earlier = Self::all(pod).take_while(move |status| status.name != container);
+        earlier.filter(move |status| match status.kind {
+            ContainerKind::Init => !status.ready,
+            ContainerKind::Sidecar => !status.started && !has_run,
+            ContainerKind::Main => false,
         })
     }
 
@@ -125,17 +122,18 @@ impl<'p> ContainerStatus<'p> {
         }
     }
 
-    /// How it ended, unless it runs or waits to run again.
+    /// Returns how the container exited; `None` while it is running or waiting to run again.
     pub(crate) fn exit(&self) -> Option<Exit<'p>> {
         if let ContainerState::Terminated(exit) = self.state { Some(exit) } else { None }
     }
 
-    /// Whether it has exited by itself, and only a command starts it again.
+    /// Whether the container has exited by itself, and only an explicit command will start it
+    /// again.
     pub(crate) fn is_left_stopped(&self) -> bool {
         self.exit().is_some_and(|exit| exit.message == LEFT_STOPPED)
     }
 
-    /// Whether it waits for an image that the kubelet cannot get.
+    /// Whether the container is waiting for an image that the kubelet cannot get.
     pub(crate) fn lacks_image(&self) -> bool {
         matches!(
             self.state,
@@ -146,10 +144,10 @@ impl<'p> ContainerStatus<'p> {
         )
     }
 
-    /// Whether that is for want of a network, or because the registry limits pulls. The kubelet
-    /// passes on its runtime's error as text.
+    /// Whether the image is missing because the network is down or the registry limits pulls. The
+    /// kubelet passes on its runtime's error only as text.
     pub(crate) fn lacks_registry(&self) -> bool {
-        const ERRORS: [&str; 6] = [
+        const REGISTRY_ERRORS: [&str; 6] = [
             "failed to do request",
             "dial tcp",
             "i/o timeout",
@@ -157,22 +155,12 @@ impl<'p> ContainerStatus<'p> {
             "context deadline exceeded",
             "Too Many Requests",
         ];
+
         let ContainerState::Waiting { message, .. } = self.state else { return false };
-        self.lacks_image() && ERRORS.iter().any(|error| message.contains(error))
+        self.lacks_image() && REGISTRY_ERRORS.iter().any(|error| message.contains(error))
     }
 
-    fn read(status: &'p Value, kind: ContainerKind) -> Self {
-        let state = &status["state"];
-        let state = match Exit::read(state) {
-            Some(exit) => ContainerState::Terminated(exit),
-            None if state["running"].is_object() => {
-                ContainerState::Running { since: text(state, "/running/startedAt") }
-            }
-            None => ContainerState::Waiting {
-                reason: text(state, "/waiting/reason"),
-                message: text(state, "/waiting/message"),
-            },
-        };
+    fn parse(status: &'p Value, kind: ContainerKind) -> Self {
         Self {
             name: text(status, "/name"),
             kind,
@@ -180,29 +168,46 @@ impl<'p> ContainerStatus<'p> {
             ready: status["ready"] == true,
             started: status["started"] == true,
             restarts: status["restartCount"].as_u64().unwrap_or(0),
-            state,
-            last_exit: Exit::read(&status["lastState"]),
+            state: ContainerState::parse(&status["state"]),
+            last_exit: Exit::parse(&status["lastState"]),
+        }
+    }
+}
+
+impl<'p> ContainerState<'p> {
+    fn parse(state: &'p Value) -> Self {
+        if let Some(exit) = Exit::parse(state) {
+            Self::Terminated(exit)
+        } else if state["running"].is_object() {
+            Self::Running { since: text(state, "/running/startedAt") }
+        } else {
+            Self::Waiting {
+                reason: text(state, "/waiting/reason"),
+                message: text(state, "/waiting/message"),
+            }
         }
     }
 }
 
 impl<'p> Exit<'p> {
-    fn read(state: &'p Value) -> Option<Self> {
-        let end = state.get("terminated").filter(|end| end.is_object())?;
-        let code = end["exitCode"].as_i64().and_then(|code| code.try_into().ok()).unwrap_or(0);
-        let is_retried = end["message"] == RETRIED;
-        let message = if is_retried { "" } else { text(end, "/message") };
+    /// Parses a `state` or `lastState`; `None` unless it is `terminated`.
+    fn parse(state: &'p Value) -> Option<Self> {
+        let terminated = state.get("terminated").filter(|value| value.is_object())?;
+        let code = terminated["exitCode"].as_i64().and_then(|code| i32::try_from(code).ok());
+        let is_retried = terminated["message"] == RETRIED;
+        let message = if is_retried { "" } else { text(terminated, "/message") };
+
         Some(Self {
-            reason: text(end, "/reason"),
-            code,
+            reason: text(terminated, "/reason"),
+            code: code.unwrap_or(0),
             message,
-            finished_at: text(end, "/finishedAt"),
+            finished_at: text(terminated, "/finishedAt"),
             is_retried,
         })
     }
 }
 
-/// `waiting CrashLoopBackOff back-off 10s …`.
+/// Formats the state like `waiting CrashLoopBackOff back-off 10s …`.
 impl fmt::Display for ContainerState<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = match self {
@@ -216,7 +221,15 @@ impl fmt::Display for ContainerState<'_> {
     }
 }
 
-/// A container in the spec of a pod, of whatever kind.
+/// Tells a sidecar from an ordinary init container. Only the pod's spec shows the difference.
+fn init_container_kind(pod: &Value, status: &Value) -> ContainerKind {
+    match container_spec(pod, text(status, "/name")) {
+        Some(spec) if spec["restartPolicy"] == "Always" => ContainerKind::Sidecar,
+        _ => ContainerKind::Init,
+    }
+}
+
+/// Finds a container or init container in the spec of a pod.
 pub(crate) fn container_spec<'p>(pod: &'p Value, name: &str) -> Option<&'p Value> {
     list(pod, "/spec/initContainers")
         .iter()

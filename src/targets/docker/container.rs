@@ -1,9 +1,16 @@
-//! One container: it lives as long as this process does, and runs one command.
+//! The Docker container that runs one command of this program.
+//!
+//! The container must not outlive this process, even if this process is killed. So its main process
+//! reads from a named pipe, and an exec session of ours holds the other end open. When this process
+//! ends, Docker closes the session, the main process exits, and Docker removes the container.
 
-use super::{DockerError, INSIDE, LABEL, Signals, files};
+use super::{DockerError, INSIDE, LABEL, SHORT_ID_LENGTH, Signals, files};
 use crate::{
     base::wait::{Look, Until},
-    targets::{Attached, image_store::STANDS_FOR},
+    targets::{
+        Attached,
+        image_store::{self, STANDS_FOR},
+    },
 };
 use futures::{StreamExt as _, TryStreamExt as _, future::LocalBoxFuture};
 use std::{
@@ -20,7 +27,7 @@ use testcontainers::{
     bollard::{
         Docker, body_try_stream,
         container::LogOutput,
-        errors::Error as Refusal,
+        errors::Error as BollardError,
         exec::{StartExecOptions, StartExecResults},
         models::ExecConfig,
         query_parameters::{DownloadFromContainerOptionsBuilder, UploadToContainerOptionsBuilder},
@@ -33,150 +40,150 @@ use tokio_util::{
     sync::CancellationToken,
 };
 
-/// The first process reads from a pipe, and ends when nobody holds the other end any more. The
-/// first process to start makes the pipe.
-const FIRST: &str = "mkfifo -m 600 /leash 2>/dev/null; exec cat /leash";
-/// Holds the other end until its input ends, which Docker closes when this process is gone, however
-/// it ended. It first prints `yes` if Docker's kernel gives user namespaces only to processes with
+/// The container's main process. It reads from the pipe and exits when the other end is closed.
+/// Either this script or [`KEEP_ALIVE_SCRIPT`] may start first, so both try to create the pipe.
+const MAIN_SCRIPT: &str = "mkfifo -m 600 /leash 2>/dev/null; exec cat /leash";
+
+/// Holds the pipe open until its own input ends. Docker closes that input when this process ends,
+/// however it ends.
+///
+/// The script first prints `yes` if Docker's kernel allows user namespaces only to processes with
 /// `CAP_SYS_ADMIN`, as Ubuntu's does.
-const LEASH: &str = r#"cd /proc/sys/kernel
+const KEEP_ALIVE_SCRIPT: &str = r#"cd /proc/sys/kernel
 case $(cat apparmor_restrict_unprivileged_userns 2>/dev/null)/$(cat unprivileged_userns_clone 2>/dev/null) in 1/* | */0) echo yes ;; *) echo no ;; esac
 mkfifo -m 600 /leash 2>/dev/null; exec cat >/leash"#;
-/// Says its number, by which signals reach the command. Images that came along are there for it
-/// first.
-const COMMAND: &str = r#"echo $$
+
+/// Prints its process id, so that signals can be forwarded to it. Then it loads the images that
+/// were copied into the container, and replaces itself with the command.
+const COMMAND_SCRIPT: &str = r#"echo $$
 if [ -e /redis-conformance-images ]; then redis-conformance images load /redis-conformance-images >/dev/null; fi
 exec "$@""#;
 
+/// Docker records an exit code a moment after the command's output has ended.
+const EXIT_CODE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The exit code after SIGKILL. This program never exits with it by itself.
+const KILLED_EXIT_CODE: u8 = 137;
+
 /// A caller that takes over the standard input and output of a command.
 pub(crate) struct Conversation {
-    /// Cancelled when the caller has gone.
+    /// Cancelled when the caller no longer waits for the command.
     pub(crate) abandoned: CancellationToken,
     pub(crate) converse: Converse,
 }
 
 /// Talks to a command until its output ends. The second argument is a traffic agent in the
-/// container, which reaches the command's ports.
+/// container, which can reach the command's ports.
 type Converse = Box<dyn FnOnce(Attached, Attached) -> LocalBoxFuture<'static, anyhow::Result<()>>>;
 
-/// A running container of ours.
+/// A running container that ends with this process.
 pub(super) struct Container {
     docker: Docker,
     container: ContainerAsync<GenericImage>,
-    _leash: StartExecResults,
+    /// The exec session that runs [`KEEP_ALIVE_SCRIPT`].
+    _keep_alive: StartExecResults,
+    /// Whether Docker's kernel requires `CAP_SYS_ADMIN` for creating user namespaces.
+    needs_sys_admin: bool,
+}
+
+/// A command that was started in the container, as by `docker exec`.
+struct StartedExec {
+    id: String,
+    streams: StartExecResults,
 }
 
 impl Container {
     /// Starts a container that ends with this process.
     ///
+    /// The container gets `CAP_SYS_ADMIN` only if user namespaces need it. Pods never get that
+    /// capability, because they run inside such a namespace.
+    ///
     /// # Errors
-    /// When Docker refuses.
+    /// Docker refuses to start the container.
     pub(super) async fn start(docker: Docker, image: &str) -> Result<Self, DockerError> {
-        let (container, needs_admin) = Self::create(docker.clone(), image, false).await?;
-        if !needs_admin {
-            return Ok(container);
+        let unprivileged = Self::create(docker.clone(), image, false).await?;
+        if !unprivileged.needs_sys_admin {
+            return Ok(unprivileged);
         }
-        container.remove().await?;
-        Ok(Self::create(docker, image, true).await?.0)
+
+        unprivileged.remove().await?;
+        Self::create(docker, image, true).await
     }
 
-    /// Also returns whether user namespaces need `CAP_SYS_ADMIN` there. Pods never get it: they run
-    /// inside such a namespace.
     async fn create(
         docker: Docker,
         image: &str,
-        with_admin: bool,
-    ) -> Result<(Self, bool), DockerError> {
-        let (name, tag) = image.rsplit_once(':').unwrap_or((image, "latest"));
-        let request = GenericImage::new(name, tag)
-            .with_entrypoint("/bin/sh")
-            .with_cmd(["-c", FIRST])
-            .with_label(LABEL, crate::base::build::VERSION)
-            .with_working_dir(env::current_dir().map_err(DockerError::Here)?.to_string_lossy())
-            .with_security_opt("seccomp=unconfined")
-            .with_security_opt("apparmor=unconfined")
-            .with_host_config_modifier(move |host| {
-                host.cap_add = with_admin.then(|| vec!["SYS_ADMIN".into()]);
-                host.auto_remove = Some(true);
-                host.publish_all_ports = Some(false);
-                // What the command line calls systempaths=unconfined.
-                host.masked_paths = Some(Vec::new());
-                host.readonly_paths = Some(Vec::new());
-            });
-        let container = match request.start().await {
-            Ok(container) => container,
-            Err(error) => {
-                // If Docker has stopped meanwhile, that is the cause.
-                super::connect().await?;
-                return Err(DockerError::not_started(&error));
-            }
-        };
-        let mut leash = attach(
-            &docker,
-            container.id(),
-            ["/bin/sh", "-c", LEASH].map(String::from).to_vec(),
-            Vec::new(),
-        )
-        .await?
-        .1;
-        let StartExecResults::Attached { output, .. } = &mut leash else {
+        with_sys_admin: bool,
+    ) -> Result<Self, DockerError> {
+        let container = start_container(image, with_sys_admin).await?;
+
+        let command = ["/bin/sh", "-c", KEEP_ALIVE_SCRIPT].map(String::from).to_vec();
+        let mut keep_alive =
+            start_exec(&docker, container.id(), command, Vec::new()).await?.streams;
+        let StartExecResults::Attached { output, .. } = &mut keep_alive else {
             return Err(DockerError::Lost("it prints nothing".into()));
         };
+
         let answer =
             output.try_next().await.map_err(|error| DockerError::Lost(error.to_string()))?;
-        let needs_admin = answer.is_some_and(|answer| answer.as_ref() == b"yes\n");
-        Ok((Self { docker, container, _leash: leash }, needs_admin))
+        let needs_sys_admin = answer.is_some_and(|answer| answer.as_ref() == b"yes\n");
+        Ok(Self { docker, container, _keep_alive: keep_alive, needs_sys_admin })
     }
 
-    /// Those of the images that Docker has, as one archive.
+    /// Exports the named images that Docker has, as one archive. Returns `None` if it has none.
     pub(super) async fn images(&self, names: &[String]) -> Result<Option<File>, DockerError> {
-        let mut there = Vec::new();
-        // What Docker saves by its digest has no name.
-        for name in names.iter().filter(|name| !name.contains('@')) {
-            match self.docker.inspect_image(name).await {
-                // What was made to stand for an image is not that image.
-                Ok(image)
-                    if image
-                        .config
-                        .as_ref()
-                        .and_then(|config| config.labels.as_ref())
-                        .is_some_and(|labels| {
-                            labels.get(STANDS_FOR).is_some_and(|label| {
-                                crate::targets::image_store::Docker::is_stand_in(name, label)
-                            })
-                        }) => {}
-                Ok(_) => there.push(name.as_str()),
-                // It comes from its registry.
-                Err(Refusal::DockerResponseServerError { status_code: 400 | 404, .. }) => {}
-                Err(error) => return Err(DockerError::of("to look for an image", error)),
+        let mut available = Vec::new();
+        for name in names {
+            // An image that Docker saves by its digest has no name in the archive.
+            let has_digest = name.contains('@');
+            if !has_digest && self.has_original_image(name).await? {
+                available.push(name.as_str());
             }
         }
-        if there.is_empty() {
+        if available.is_empty() {
             return Ok(None);
         }
+
+        let export_failed = |error| DockerError::of("to give its images", error);
         let mut archive = tempfile::tempfile().map_err(DockerError::Here)?;
-        let mut stream = self.docker.export_images(&there);
-        while let Some(bytes) =
-            stream.try_next().await.map_err(|error| DockerError::of("to give its images", error))?
-        {
+        let mut stream = self.docker.export_images(&available);
+        while let Some(bytes) = stream.try_next().await.map_err(export_failed)? {
             archive.write_all(&bytes).map_err(DockerError::Here)?;
         }
         Ok(Some(archive))
     }
 
-    /// Unpacks an archive at the root.
+    /// Whether Docker has the image itself. A stand-in that was built under its name does not
+    /// count.
+    async fn has_original_image(&self, name: &str) -> Result<bool, DockerError> {
+        let image = match self.docker.inspect_image(name).await {
+            Ok(image) => image,
+            // The command will pull it from its registry.
+            Err(BollardError::DockerResponseServerError { status_code: 400 | 404, .. }) => {
+                return Ok(false);
+            }
+            Err(error) => return Err(DockerError::of("to look for an image", error)),
+        };
+
+        let labels = image.config.and_then(|config| config.labels).unwrap_or_default();
+        let is_stand_in = labels
+            .get(STANDS_FOR)
+            .is_some_and(|label| image_store::Docker::is_stand_in(name, label));
+        Ok(!is_stand_in)
+    }
+
+    /// Unpacks a tar archive into the container's root directory.
     pub(super) async fn bring(&self, archive: File) -> Result<(), DockerError> {
         let stream = ReaderStream::new(tokio::fs::File::from_std(archive));
         let options = UploadToContainerOptionsBuilder::new().path("/").build();
-        let sent = self
-            .docker
+        self.docker
             .upload_to_container(self.container.id(), Some(options), body_try_stream(stream))
-            .await;
-        sent.map_err(|error| DockerError::of("to copy files into the container", error))
+            .await
+            .map_err(|error| DockerError::of("to copy files into the container", error))
     }
 
-    /// Runs this program there, passes on what it writes and the signals that come here, and gives
-    /// its exit code.
+    /// Runs this program in the container and returns its exit code. Its output is forwarded to
+    /// this process, and this process's signals are forwarded to it.
     pub(super) async fn command(
         &self,
         arguments: &[OsString],
@@ -185,122 +192,138 @@ impl Container {
         signals: &mut Signals,
     ) -> Result<u8, DockerError> {
         let script = if conversation.is_some() {
-            COMMAND.to_owned()
+            COMMAND_SCRIPT.to_owned()
         } else {
-            format!("{COMMAND} <{}", files::INPUT)
+            format!("{COMMAND_SCRIPT} <{}", files::INPUT)
         };
-        let words = ["/bin/sh", "-c", &script, "sh", "redis-conformance"].map(String::from);
-        let arguments = arguments.iter().map(|argument| argument.to_string_lossy().into_owned());
-        let (id, attached) = attach(
-            &self.docker,
-            self.container.id(),
-            words.into_iter().chain(arguments).collect(),
-            environment,
-        )
-        .await?;
-        let Attached { stdin, stdout } = streams(attached)?;
+        let mut command =
+            ["/bin/sh", "-c", &script, "sh", "redis-conformance"].map(String::from).to_vec();
+        command.extend(arguments.iter().map(|argument| argument.to_string_lossy().into_owned()));
+        let exec = start_exec(&self.docker, self.container.id(), command, environment).await?;
+
+        // The script prints the process id as its first line.
+        let Attached { stdin, stdout } = into_attached(exec.streams)?;
         let mut stdout = BufReader::new(stdout);
         let mut pid = String::new();
         stdout.read_line(&mut pid).await.map_err(|error| DockerError::Lost(error.to_string()))?;
-        let mut followed =
-            pin!(self.follow(Attached { stdin, stdout: Box::pin(stdout) }, conversation));
+
+        let attached = Attached { stdin, stdout: Box::pin(stdout) };
+        let mut following = pin!(self.follow_output(attached, conversation));
         loop {
             tokio::select! {
-                ended = &mut followed => break ended?,
-                name = signals.next() => {
-                    let kill = ["/bin/sh", "-c", r#"kill -s "$0" "$1""#, name, pid.trim()].map(String::from).to_vec();
-                    attach(&self.docker, self.container.id(), kill, Vec::new()).await?;
-                }
+                result = &mut following => break result?,
+                signal = signals.next() => self.send_signal(signal, pid.trim()).await?,
             }
         }
-        self.code(&id).await
+
+        self.wait_for_exit_code(&exec.id).await
     }
 
-    /// Returns at the end of the command's output.
-    async fn follow(
+    async fn send_signal(&self, signal: &str, pid: &str) -> Result<(), DockerError> {
+        let kill = ["/bin/sh", "-c", r#"kill -s "$0" "$1""#, signal, pid];
+        let command = kill.map(String::from).to_vec();
+        start_exec(&self.docker, self.container.id(), command, Vec::new()).await?;
+        Ok(())
+    }
+
+    /// Hands the command's streams to the conversation, or else copies its output to our standard
+    /// output. Returns when the output ends.
+    async fn follow_output(
         &self,
         command: Attached,
         conversation: Option<Conversation>,
     ) -> Result<(), DockerError> {
         if let Some(Conversation { converse, .. }) = conversation {
-            let words = ["redis-conformance", "__agent"].map(String::from).to_vec();
-            let agent =
-                streams(attach(&self.docker, self.container.id(), words, Vec::new()).await?.1)?;
+            let agent_command = ["redis-conformance", "__agent"].map(String::from).to_vec();
+            let exec =
+                start_exec(&self.docker, self.container.id(), agent_command, Vec::new()).await?;
+            let agent = into_attached(exec.streams)?;
             return converse(command, agent)
                 .await
                 .map_err(|error| DockerError::Here(io::Error::other(format!("{error:#}"))));
         }
+
         let mut output = ReaderStream::new(command.stdout);
         while let Some(bytes) =
             output.try_next().await.map_err(|error| DockerError::Lost(error.to_string()))?
         {
-            pass_on(&bytes, &mut io::stdout()).map_err(DockerError::Here)?;
+            forward_output(&bytes, &mut io::stdout()).map_err(DockerError::Here)?;
         }
         Ok(())
     }
 
-    /// What of this process's environment the command needs: settings of ours, and how to reach
-    /// registries. `more` is added to it.
+    /// Returns the command's environment as `NAME=value` entries.
+    ///
+    /// From this process it inherits the variables that are always forwarded and those named in
+    /// `inherited_names`. It also gets the container's id and the `extra` variables.
     pub(super) fn environment(
         &self,
-        variables: &[String],
-        more: &[(String, String)],
+        inherited_names: &[String],
+        extra: &[(String, String)],
     ) -> Vec<String> {
-        let goes = |name: &str| {
-            let name = name.to_ascii_uppercase();
-            name.starts_with("REDIS_CONFORMANCE_")
-                || ["NO_COLOR", "COLUMNS", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"]
-                    .contains(&name.as_str())
-        };
-        let texts = env::vars_os().filter_map(|(name, value)| {
-            Some((name.into_string().ok()?, value.into_string().ok()?))
-        });
-        let inside = (INSIDE.to_owned(), self.container.id().chars().take(12).collect());
-        texts
-            .filter(|(name, _)| goes(name) || variables.contains(name))
-            .chain([inside])
-            .chain(more.iter().cloned())
-            .map(|(name, value)| format!("{name}={value}"))
-            .collect()
+        let mut variables = Vec::new();
+        for (name, value) in env::vars_os() {
+            if let Ok(name) = name.into_string()
+                && let Ok(value) = value.into_string()
+                && (is_always_forwarded(&name) || inherited_names.contains(&name))
+            {
+                variables.push((name, value));
+            }
+        }
+
+        let short_id: String = self.container.id().chars().take(SHORT_ID_LENGTH).collect();
+        variables.push((INSIDE.to_owned(), short_id));
+        variables.extend_from_slice(extra);
+        variables.iter().map(|(name, value)| format!("{name}={value}")).collect()
     }
 
-    /// The exit code of a command whose output has ended.
-    async fn code(&self, id: &str) -> Result<u8, DockerError> {
-        // Docker notes the end a moment after the output's.
-        let code =
-            Until::within(Duration::from_secs(10)).met("Docker to note the exit code", || async {
-                let about = self
-                    .docker
-                    .inspect_exec(id)
-                    .await
-                    .map_err(|error| DockerError::Lost(error.to_string()))?;
-                Ok::<_, DockerError>(match about.exit_code {
-                    Some(code) if about.running != Some(true) => Look::Ready(code),
-                    _ => Look::NotYet("it still runs".into()),
-                })
-            });
-        match u8::try_from(code.await?) {
-            // Our program never ends so by itself.
-            Ok(137) | Err(_) => Err(DockerError::Lost("its processes were killed".into())),
+    /// Returns the exit code of a command whose output has ended.
+    async fn wait_for_exit_code(&self, exec_id: &str) -> Result<u8, DockerError> {
+        let code = Until::within(EXIT_CODE_TIMEOUT)
+            .met("Docker to note the exit code", || self.poll_exit_code(exec_id))
+            .await?;
+
+        match u8::try_from(code) {
+            Ok(KILLED_EXIT_CODE) | Err(_) => {
+                Err(DockerError::Lost("its processes were killed".into()))
+            }
             Ok(code) => Ok(code),
         }
     }
 
-    /// Copies a file or the contents of a folder from there to the same path here. What the command
-    /// did not write stays as it is here.
+    async fn poll_exit_code(&self, exec_id: &str) -> Result<Look<i64>, DockerError> {
+        let exec = self
+            .docker
+            .inspect_exec(exec_id)
+            .await
+            .map_err(|error| DockerError::Lost(error.to_string()))?;
+        match exec.exit_code {
+            Some(code) if exec.running != Some(true) => Ok(Look::Ready(code)),
+            _ => Ok(Look::NotYet("it still runs".into())),
+        }
+    }
+
+    /// Copies a file, or the contents of a folder, from the container to the same path on this
+    /// machine. Files that the command did not write are left unchanged.
     pub(super) async fn fetch(&self, path: &Path) -> Result<(), DockerError> {
         let unwritable = |cause| DockerError::Unwritable { path: path.to_path_buf(), cause };
-        let there = files::place(path).map_err(unwritable)?;
-        let there = if path.is_dir() { there.join(".") } else { there };
+        let mut source = files::place(path).map_err(unwritable)?;
+        if path.is_dir() {
+            source.push(".");
+        }
+
         let options =
-            DownloadFromContainerOptionsBuilder::new().path(&there.to_string_lossy()).build();
+            DownloadFromContainerOptionsBuilder::new().path(&source.to_string_lossy()).build();
         let mut stream = self.docker.download_from_container(self.container.id(), Some(options));
         let mut archive = tempfile::tempfile().map_err(unwritable)?;
         loop {
             match stream.try_next().await {
                 Ok(Some(bytes)) => archive.write_all(&bytes).map_err(unwritable)?,
                 Ok(None) => return files::unpack(archive, path).map_err(unwritable),
-                Err(Refusal::DockerResponseServerError { status_code: 404, .. }) => return Ok(()),
+                // The command did not write this path.
+                Err(BollardError::DockerResponseServerError { status_code: 404, .. }) => {
+                    return Ok(());
+                }
                 Err(error) => {
                     return Err(DockerError::of("to copy files from the container", error));
                 }
@@ -308,51 +331,94 @@ impl Container {
         }
     }
 
-    /// Removes the container with all that runs in it.
+    /// Removes the container, which ends all of its processes.
     pub(super) async fn remove(self) -> Result<(), DockerError> {
         self.container.rm().await.map_err(|error| DockerError::Lost(error.to_string()))
     }
 }
 
-/// Starts a command in the container, attached to all its streams; its id comes with them.
-async fn attach(
+/// Starts a container that runs [`MAIN_SCRIPT`].
+async fn start_container(
+    image: &str,
+    with_sys_admin: bool,
+) -> Result<ContainerAsync<GenericImage>, DockerError> {
+    let (name, tag) = image.rsplit_once(':').unwrap_or((image, "latest"));
+    let request = GenericImage::new(name, tag)
+        .with_entrypoint("/bin/sh")
+        .with_cmd(["-c", MAIN_SCRIPT])
+        .with_label(LABEL, crate::base::build::VERSION)
+        .with_working_dir(env::current_dir().map_err(DockerError::Here)?.to_string_lossy())
+        .with_security_opt("seccomp=unconfined")
+        .with_security_opt("apparmor=unconfined")
+        .with_host_config_modifier(move |host| {
+            host.cap_add = with_sys_admin.then(|| vec!["SYS_ADMIN".into()]);
+            host.auto_remove = Some(true);
+            host.publish_all_ports = Some(false);
+            // Docker's command line calls these two settings `systempaths=unconfined`.
+            host.masked_paths = Some(Vec::new());
+            host.readonly_paths = Some(Vec::new());
+        });
+
+    match request.start().await {
+        Ok(container) => Ok(container),
+        Err(error) => {
+            // If Docker has stopped in the meantime, report that as the cause.
+            super::connect().await?;
+            Err(DockerError::not_started(&error))
+        }
+    }
+}
+
+/// Starts a command in the container, attached to its standard input, output and error.
+async fn start_exec(
     docker: &Docker,
-    container: &str,
-    words: Vec<String>,
+    container_id: &str,
+    command: Vec<String>,
     environment: Vec<String>,
-) -> Result<(String, StartExecResults), DockerError> {
+) -> Result<StartedExec, DockerError> {
     let refused = |error| DockerError::of("to start a command in the container", error);
     let config = ExecConfig {
         attach_stdin: Some(true),
         attach_stdout: Some(true),
         attach_stderr: Some(true),
         env: Some(environment),
-        cmd: Some(words),
+        cmd: Some(command),
         ..ExecConfig::default()
     };
-    let id = docker.create_exec(container, config).await.map_err(refused)?.id;
-    let attached = docker.start_exec(&id, None::<StartExecOptions>).await.map_err(refused)?;
-    Ok((id, attached))
+
+    let id = docker.create_exec(container_id, config).await.map_err(refused)?.id;
+    let streams = docker.start_exec(&id, None::<StartExecOptions>).await.map_err(refused)?;
+    Ok(StartedExec { id, streams })
 }
 
-/// The standard input and output of a command. Its standard error goes to ours.
-fn streams(started: StartExecResults) -> Result<Attached, DockerError> {
-    let StartExecResults::Attached { output, input } = started else {
+/// Returns the standard input and output of a command. Its standard error is forwarded to ours.
+fn into_attached(streams: StartExecResults) -> Result<Attached, DockerError> {
+    let StartExecResults::Attached { output, input } = streams else {
         return Err(DockerError::Lost("it prints nothing".into()));
     };
-    let stdout = output.map(|written| match written.map_err(io::Error::other)? {
+
+    // Docker sends both outputs in one stream. A chunk of standard error becomes an empty chunk.
+    let stdout = output.map(|chunk| match chunk.map_err(io::Error::other)? {
         LogOutput::StdErr { message } => {
-            pass_on(&message, &mut io::stderr()).map(|()| Default::default())
+            forward_output(&message, &mut io::stderr()).map(|()| Default::default())
         }
         other => Ok(other.into_bytes()),
     });
     Ok(Attached { stdin: input, stdout: Box::pin(StreamReader::new(stdout)) })
 }
 
-/// Writes what the command wrote; a reader who has gone away is no error.
-fn pass_on(bytes: &[u8], to: &mut dyn Write) -> io::Result<()> {
-    match to.write_all(bytes).and_then(|()| to.flush()) {
+/// Writes and flushes a chunk of the command's output. A closed pipe is not an error.
+fn forward_output(bytes: &[u8], destination: &mut dyn Write) -> io::Result<()> {
+    match destination.write_all(bytes).and_then(|()| destination.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
         _ => Ok(()),
     }
+}
+
+/// Whether an environment variable configures this program, its output, or a proxy for registries.
+fn is_always_forwarded(name: &str) -> bool {
+    const FORWARDED: [&str; 5] = ["NO_COLOR", "COLUMNS", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY"];
+
+    let name = name.to_ascii_uppercase();
+    name.starts_with("REDIS_CONFORMANCE_") || FORWARDED.contains(&name.as_str())
 }

@@ -1,38 +1,38 @@
-//! Why nothing ran in Docker, each with its remedy.
+//! The errors of the `docker` target. Their messages include a remedy where there is one.
 
 use super::image;
 use crate::base::{remedy::Os, wait::TimedOut};
-use std::{env, error::Error, io, path::PathBuf};
-use testcontainers::bollard::errors::Error as Refusal;
+use std::{env, error::Error, io, path::PathBuf, sync::LazyLock};
+use testcontainers::bollard::errors::Error as BollardError;
 
-/// Why a command did not run in Docker, or not to its end.
+/// Why a command could not start or finish in Docker.
 #[derive(Debug, thiserror::Error)]
 pub enum DockerError {
-    /// There is no Docker that answers this user.
+    /// Docker does not answer, or this user may not use it.
     #[error("Docker does not answer at {host}: {reason}\n{remedy}")]
     Unreachable {
-        /// The address.
+        /// Docker's address.
         host: String,
-        /// What went wrong.
+        /// The underlying error.
         reason: String,
-        /// What to do.
+        /// Advice on how to fix the problem.
         remedy: &'static str,
     },
     /// Docker lacks the image, and it cannot be built.
     #[error("Docker has no image {name}\n{}", remedy_for_image(name))]
     NoImage {
-        /// The image.
+        /// The image's name.
         name: String,
     },
-    /// Docker refused something.
+    /// Docker refused a request.
     #[error(
         "Docker refused {doing}: {reason}\nThe container needs --security-opt seccomp=unconfined, \
          apparmor=unconfined and systempaths=unconfined."
     )]
     Refused {
-        /// What it was asked for.
+        /// The request, worded to follow "Docker refused".
         doing: &'static str,
-        /// Its words.
+        /// Docker's error message.
         reason: String,
     },
     /// The container or Docker ended before the command did.
@@ -46,7 +46,7 @@ pub enum DockerError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// The system's words.
+        /// The operating system's error.
         #[source]
         cause: io::Error,
     },
@@ -55,58 +55,37 @@ pub enum DockerError {
     Unwritable {
         /// The file.
         path: PathBuf,
-        /// The system's words.
+        /// The operating system's error.
         #[source]
         cause: io::Error,
     },
-    /// Docker answers, but says no more about a command.
+    /// A wait timed out, such as the wait for a command's exit code.
     #[error(transparent)]
     Silent(#[from] TimedOut),
-    /// Something that should always work here did not.
+    /// An operation on this machine failed unexpectedly, such as creating a temporary file.
     #[error("the run in Docker cannot be watched: {0}")]
     Here(io::Error),
 }
 
 impl DockerError {
-    /// Docker did not answer.
+    /// Returns the error for a failed attempt to connect to Docker.
     pub(super) fn unreachable(error: &(dyn Error + 'static)) -> Self {
-        let host = env::var("DOCKER_HOST").unwrap_or_else(|_| "unix:///var/run/docker.sock".into());
-        // A login in it is nobody's business.
-        let host = match (host.split_once("://"), host.rsplit_once('@')) {
-            (Some((scheme, _)), Some((_, address))) => format!("{scheme}://{address}"),
-            _ => host,
-        };
-        let chain = anyhow::Chain::new(error);
-        let denied = chain
-            .clone()
-            .filter_map(|error| error.downcast_ref::<io::Error>())
-            .any(|error| error.kind() == io::ErrorKind::PermissionDenied);
-        let remedy = if denied {
-            "Your user may not use Docker. As root: usermod -aG docker USER, then log in again."
-        } else if env::var_os("DOCKER_HOST").is_some() {
-            "DOCKER_HOST names this address; correct it, or unset it to use Docker on this machine."
-        } else {
-            static START: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
-                let (start, install) = (Os::THIS.start_docker(), Os::THIS.install_docker());
-                format!(
-                    "Start Docker with {start}. To install it: {install}. If it listens \
-                     elsewhere, name the address in DOCKER_HOST."
-                )
-            });
-            START.as_str()
-        };
-        Self::Unreachable { host, reason: chain.last().unwrap_or(error).to_string(), remedy }
+        let host = docker_host_without_credentials();
+        let remedy = remedy_for_unreachable(error);
+        let root_cause = anyhow::Chain::new(error).last().unwrap_or(error);
+        Self::Unreachable { host, reason: root_cause.to_string(), remedy }
     }
 
-    /// The container did not start.
+    /// Returns the error for a container that did not start.
     pub(super) fn not_started(error: &(dyn Error + 'static)) -> Self {
         Self::Refused { doing: "to start the container", reason: error.to_string() }
     }
 
-    /// Docker did not do what it was asked for.
-    pub(super) fn of(doing: &'static str, error: Refusal) -> Self {
+    /// Converts the error of a failed request. `doing` completes "Docker refused", as in "to clean
+    /// up".
+    pub(super) fn of(doing: &'static str, error: BollardError) -> Self {
         match error {
-            Refusal::DockerResponseServerError { message, .. } => {
+            BollardError::DockerResponseServerError { message, .. } => {
                 Self::Refused { doing, reason: message }
             }
             other => Self::Lost(format!("{doing}: {other}")),
@@ -114,23 +93,60 @@ impl DockerError {
     }
 }
 
-fn remedy_for_image(name: &str) -> String {
-    let make = format!(
-        "redis-conformance image {name} --tools /bin/busybox --output node.tar && docker load \
-         --input node.tar"
-    );
-    // Only a release knows its repository and has a published image.
-    let Some(repository) = option_env!("GITHUB_REPOSITORY") else {
-        return format!("Make it from the programs of this machine: {make}");
-    };
-    let published = format!("ghcr.io/{}:{}", repository.to_lowercase(), env!("CARGO_PKG_VERSION"));
+/// Returns Docker's address for use in messages, which must not show a user name or password.
+fn docker_host_without_credentials() -> String {
+    let host = env::var("DOCKER_HOST").unwrap_or_else(|_| "unix:///var/run/docker.sock".into());
+    if let Some((scheme, _)) = host.split_once("://")
+        && let Some((_, address)) = host.rsplit_once('@')
+    {
+        return format!("{scheme}://{address}");
+    }
+    host
+}
+
+fn remedy_for_unreachable(error: &(dyn Error + 'static)) -> &'static str {
+    static START_DOCKER: LazyLock<String> = LazyLock::new(remedy_for_stopped_docker);
+
+    let is_denied = anyhow::Chain::new(error)
+        .filter_map(|cause| cause.downcast_ref::<io::Error>())
+        .any(|cause| cause.kind() == io::ErrorKind::PermissionDenied);
+    if is_denied {
+        "Your user may not use Docker. As root: usermod -aG docker USER, then log in again."
+    } else if env::var_os("DOCKER_HOST").is_some() {
+        "DOCKER_HOST names this address; correct it, or unset it to use Docker on this machine."
+    } else {
+        START_DOCKER.as_str()
+    }
+}
+
+fn remedy_for_stopped_docker() -> String {
+    let start = Os::THIS.start_docker();
+    let install = Os::THIS.install_docker();
     format!(
-        "Get it: docker pull {published} && docker tag {published} {name}\nOr make it from the \
-         programs of this machine: {make}"
+        "Start Docker with {start}. To install it: {install}. If it listens elsewhere, name the \
+         address in DOCKER_HOST."
     )
 }
 
-/// The image is missing.
+fn remedy_for_image(name: &str) -> String {
+    let build_command = format!(
+        "redis-conformance image {name} --tools /bin/busybox --output node.tar && docker load \
+         --input node.tar"
+    );
+
+    // Only a release knows its repository and has a published image.
+    let Some(repository) = option_env!("GITHUB_REPOSITORY") else {
+        return format!("Make it from the programs of this machine: {build_command}");
+    };
+
+    let published = format!("ghcr.io/{}:{}", repository.to_lowercase(), env!("CARGO_PKG_VERSION"));
+    format!(
+        "Get it: docker pull {published} && docker tag {published} {name}\nOr make it from the \
+         programs of this machine: {build_command}"
+    )
+}
+
+/// Returns the error for a missing image of this version.
 pub(super) fn no_image() -> DockerError {
     DockerError::NoImage { name: image() }
 }

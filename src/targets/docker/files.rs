@@ -1,5 +1,6 @@
-//! Files on their way into the container and out of it, as archives; hidden folders and caches stay
-//! here.
+//! Packs and unpacks the tar archives that carry files into the container and back.
+//!
+//! Hidden folders and caches are not copied into the container.
 
 use super::DockerError;
 use crate::targets::image::skeleton::below_root;
@@ -11,17 +12,18 @@ use std::{
 };
 use tar::{Archive, Builder, Header, HeaderMode};
 
-/// Where standard input lies in the container.
+/// The file in the container that holds the command's standard input.
 pub(super) const INPUT: &str = "/redis-conformance-input";
-/// Where images that Docker has lie in the container, as `docker save` writes them.
+/// The file in the container that holds Docker's images, in the format of `docker save`.
 pub(super) const IMAGES: &str = "/redis-conformance-images";
 
-/// The path that something has in the container: its own, without `.` and `..`.
+/// Returns the path of a file in the container: its absolute path here, without `.` and `..`.
 pub(super) fn place(path: &Path) -> io::Result<PathBuf> {
     Ok(Path::new("/").join(below_root(&std::path::absolute(path)?)))
 }
 
-/// An archive of files and folders, to be unpacked at the root.
+/// Packs the standard input, the images and `paths` into an archive that is to be unpacked in the
+/// container's root directory.
 pub(super) fn pack(
     paths: &[PathBuf],
     input: &[u8],
@@ -29,87 +31,108 @@ pub(super) fn pack(
 ) -> Result<File, DockerError> {
     let mut archive = Builder::new(tempfile::tempfile().map_err(DockerError::Here)?);
     archive.mode(HeaderMode::Deterministic);
-    let mut header = Header::new_gnu();
-    header.set_size(input.len() as u64);
-    header.set_mode(0o600);
-    archive
-        .append_data(&mut header, below_root(Path::new(INPUT)), input)
-        .map_err(DockerError::Here)?;
+
+    append_input(&mut archive, input).map_err(DockerError::Here)?;
     if let Some(mut images) = images {
-        images
-            .rewind()
-            .and_then(|()| archive.append_file(below_root(Path::new(IMAGES)), &mut images))
-            .map_err(DockerError::Here)?;
+        images.rewind().map_err(DockerError::Here)?;
+        let name = below_root(Path::new(IMAGES));
+        archive.append_file(name, &mut images).map_err(DockerError::Here)?;
     }
-    let mut packed = BTreeSet::new();
-    for path in paths {
-        let mut open = vec![
-            place(path).map_err(|cause| DockerError::Unreadable { path: path.clone(), cause })?,
-        ];
-        while let Some(path) = open.pop() {
-            if packed.insert(path.clone()) {
-                let below = add(&mut archive, &path)
-                    .map_err(|cause| DockerError::Unreadable { path, cause })?;
-                open.extend(below);
-            }
-        }
-    }
+    append_recursively(&mut archive, paths)?;
+
     let mut file = archive.into_inner().map_err(DockerError::Here)?;
     file.rewind().map_err(DockerError::Here)?;
     Ok(file)
 }
 
-/// Adds a file or a folder, and gives what the folder holds.
-fn add(archive: &mut Builder<File>, path: &Path) -> io::Result<Vec<PathBuf>> {
-    let about = fs::metadata(path)?;
-    if about.is_file() {
-        archive.append_path_with_name(path, below_root(path))?;
-    }
-    if !about.is_dir() {
-        return Ok(Vec::new());
-    }
-    archive.append_dir(below_root(path), path)?;
-    let mut below = Vec::new();
-    for entry in fs::read_dir(path)? {
-        let (entry, path) = entry.map(|entry| (entry.file_type(), entry.path()))?;
-        let kind = entry?;
-        if kind.is_symlink() && !path.is_file() {
-            // Followed, it might lead in a circle.
-            archive.follow_symlinks(false);
-            archive.append_path_with_name(&path, below_root(&path))?;
-            archive.follow_symlinks(true);
-        } else if !kind.is_dir() || !is_left_out(&path) {
-            below.push(path);
+fn append_input(archive: &mut Builder<File>, input: &[u8]) -> io::Result<()> {
+    let mut header = Header::new_gnu();
+    header.set_size(input.len() as u64);
+    header.set_mode(0o600);
+    archive.append_data(&mut header, below_root(Path::new(INPUT)), input)
+}
+
+/// Appends files, and folders with their contents. Each is appended once, even if `roots` overlap.
+fn append_recursively(archive: &mut Builder<File>, roots: &[PathBuf]) -> Result<(), DockerError> {
+    let mut appended = BTreeSet::new();
+    for root in roots {
+        let absolute =
+            place(root).map_err(|cause| DockerError::Unreadable { path: root.clone(), cause })?;
+
+        let mut pending = vec![absolute];
+        while let Some(path) = pending.pop() {
+            if appended.insert(path.clone()) {
+                let children = append_entry(archive, &path)
+                    .map_err(|cause| DockerError::Unreadable { path, cause })?;
+                pending.extend(children);
+            }
         }
     }
-    Ok(below)
+    Ok(())
 }
 
-/// Whether a folder stays here: a hidden one, such as `.git`, or a cache, such as `target`.
-fn is_left_out(folder: &Path) -> bool {
-    folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'))
-        || folder.join("CACHEDIR.TAG").exists()
+/// Appends one file or folder. Returns the folder's children that have yet to be appended.
+fn append_entry(archive: &mut Builder<File>, path: &Path) -> io::Result<Vec<PathBuf>> {
+    let metadata = fs::metadata(path)?;
+    if metadata.is_file() {
+        archive.append_path_with_name(path, below_root(path))?;
+    }
+    if !metadata.is_dir() {
+        return Ok(Vec::new());
+    }
+
+    archive.append_dir(below_root(path), path)?;
+    let mut children = Vec::new();
+    for entry in fs::read_dir(path)? {
+        let entry = entry?;
+        let file_type = entry.file_type()?;
+        let child = entry.path();
+        if file_type.is_symlink() && !child.is_file() {
+            // Store the link itself, because following it might lead into a loop.
+            archive.follow_symlinks(false);
+            archive.append_path_with_name(&child, below_root(&child))?;
+            archive.follow_symlinks(true);
+        } else if !file_type.is_dir() || !is_excluded(&child) {
+            children.push(child);
+        }
+    }
+    Ok(children)
 }
 
-/// Unpacks what came from the container: the contents of the folder `path`, or that file. They
-/// belong to this user. A file that is in the folder already stays as it is: the run makes new
-/// ones, and a link to the last run.
+/// Whether a folder is hidden, such as `.git`, or is a cache, such as `target`.
+fn is_excluded(folder: &Path) -> bool {
+    let is_hidden = folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with('.'));
+    is_hidden || folder.join("CACHEDIR.TAG").exists()
+}
+
+/// Unpacks an archive from the container into the folder `path`, or as the file `path`. The
+/// unpacked files belong to the current user.
 pub(super) fn unpack(mut archive: File, path: &Path) -> io::Result<()> {
     archive.rewind()?;
     let mut archive = Archive::new(archive);
     if path.is_dir() {
-        for entry in archive.entries()? {
-            let mut entry = entry?;
-            let there = path.join(entry.path()?);
-            if there.is_dir() || there.is_symlink() || !there.exists() {
-                entry.unpack_in(path)?;
-            }
-        }
-        return Ok(());
+        return unpack_into_folder(&mut archive, path);
     }
-    let mut file =
-        archive.entries()?.next().ok_or_else(|| io::Error::other("Docker sent no file"))??;
-    io::copy(&mut file, &mut File::create(path)?).map(drop)
+
+    let Some(first_entry) = archive.entries()?.next() else {
+        return Err(io::Error::other("Docker sent no file"));
+    };
+    let mut contents = first_entry?;
+    io::copy(&mut contents, &mut File::create(path)?)?;
+    Ok(())
+}
+
+/// Unpacks an archive without overwriting regular files. A run only adds new files and replaces the
+/// link to the last run.
+fn unpack_into_folder(archive: &mut Archive<File>, folder: &Path) -> io::Result<()> {
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        let destination = folder.join(entry.path()?);
+        if destination.is_dir() || destination.is_symlink() || !destination.exists() {
+            entry.unpack_in(folder)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

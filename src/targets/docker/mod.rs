@@ -1,5 +1,8 @@
-//! Docker as a machine for runs: one container in which this program runs the same command once
-//! more, as on Linux itself.
+//! The `docker` target: runs the same command of this program again inside one Linux container.
+//!
+//! The files that the command reads are copied into the container, and the files that it writes are
+//! copied back. Output and signals are forwarded, so the command behaves as it does on Linux
+//! itself.
 
 mod container;
 mod error;
@@ -12,43 +15,51 @@ use container::Container;
 pub(crate) use container::Conversation;
 pub use error::DockerError;
 pub(crate) use node_image::NodeImage;
-use std::{env, ffi::OsString, path::PathBuf, process::ExitCode};
+use std::{env, ffi::OsString, path::PathBuf, process::ExitCode, time::Duration};
 pub use sweep::sweep;
 use testcontainers::{bollard::Docker, core::client::docker_client_instance};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio_util::sync::CancellationToken;
 
 /// The label of our containers.
 const LABEL: &str = "redis-conformance.io/node";
 
-/// A command for the container, with the files that it needs and makes. Each lies there under the
-/// path that it has here.
+/// The number of characters of a container id that `docker ps` shows.
+const SHORT_ID_LENGTH: usize = 12;
+
+/// How long a user waits if nothing answers at Docker's address.
+const PING_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A command to run in the container, with the files that it reads and writes. Each file has the
+/// same path in the container as on this machine.
 #[derive(Debug, Default)]
 pub struct ContainerCommand {
-    /// The arguments of this program.
+    /// The command-line arguments for this program.
     pub arguments: Vec<OsString>,
-    /// Names of further environment variables that the command reads.
+    /// The names of additional environment variables that the command reads.
     pub variables: Vec<String>,
-    /// What comes by standard input.
+    /// The command's standard input.
     pub input: Vec<u8>,
-    /// Images that the command may need, by their names. Those that Docker has go along.
+    /// The names of images that the command may need. Those that Docker has are copied in.
     pub images: Vec<String>,
-    /// Files and folders that the command reads.
+    /// Files and folders that the command reads. They are copied in.
     pub reads: Vec<PathBuf>,
-    /// Files and folders that the command writes, which come back.
+    /// Files and folders that the command writes. They are copied back.
     pub writes: Vec<PathBuf>,
 }
 
-/// The container in which this process is the command, if it is.
+/// Returns the short id of the container if this process is the command inside it, and `None`
+/// otherwise.
 #[must_use]
 pub fn container() -> Option<String> {
     env::var(INSIDE).ok()
 }
 
-/// Runs the command in a container, which is gone afterwards, and gives its exit code. Without one
-/// it was interrupted before it began.
+/// Runs the command in a temporary container and returns its exit code. Returns `None` if the run
+/// was interrupted before the command started.
 ///
 /// # Errors
-/// [`DockerError`] with the remedy.
+/// [`DockerError`], whose message includes the remedy.
 pub fn run(container_command: &ContainerCommand) -> Result<Option<ExitCode>, DockerError> {
     run_in(NodeImage::OfVersion, container_command, &[], None)
 }
@@ -58,56 +69,75 @@ pub(crate) fn check() -> Result<(), DockerError> {
     runtime()?.block_on(connect()).map(drop)
 }
 
-/// As [`run`], with further environment variables. A conversation takes over the standard input and
-/// output of the command.
+/// Like [`run`], but in the given image and with extra environment variables. A conversation takes
+/// over the standard input and output of the command.
 pub(crate) fn run_in(
     image: NodeImage,
     container_command: &ContainerCommand,
     environment: &[(String, String)],
     conversation: Option<Conversation>,
 ) -> Result<Option<ExitCode>, DockerError> {
-    runtime()?.block_on(async {
-        let mut signals = Signals::listen()?;
-        let abandoned = conversation
-            .as_ref()
-            .map(|conversation| conversation.abandoned.clone())
-            .unwrap_or_default();
-        let prepared = async {
-            let docker = connect().await?;
-            // The image may take minutes. Later, the end of its input ends the command.
-            let Some(lock) =
-                abandoned.run_until_cancelled(image.provide(&docker)).await.transpose()?
-            else {
-                return Ok(None);
-            };
-            let container = Container::start(docker, &image.name()).await?;
-            drop(lock);
-            let images = container.images(&container_command.images).await?;
-            container
-                .bring(files::pack(&container_command.reads, &container_command.input, images)?)
-                .await?;
-            Ok::<_, DockerError>(Some(container))
-        };
-        let container = tokio::select! {
-            container = prepared => container?,
-            _ = signals.next() => None,
-        };
-        let Some(container) = container else { return Ok(None) };
-        let environment = container.environment(&container_command.variables, environment);
-        let ended = container
-            .command(&container_command.arguments, environment, conversation, &mut signals)
-            .await;
-        let mut fetched = Ok(());
-        if ended.is_ok() {
-            for path in &container_command.writes {
-                fetched = fetched.and(container.fetch(path).await);
-            }
+    runtime()?.block_on(run_in_container(image, container_command, environment, conversation))
+}
+
+async fn run_in_container(
+    image: NodeImage,
+    command: &ContainerCommand,
+    extra_environment: &[(String, String)],
+    conversation: Option<Conversation>,
+) -> Result<Option<ExitCode>, DockerError> {
+    let mut signals = Signals::listen()?;
+    let abandoned = match &conversation {
+        Some(conversation) => conversation.abandoned.clone(),
+        None => CancellationToken::new(),
+    };
+    let container = tokio::select! {
+        prepared = prepare_container(image, command, &abandoned) => prepared?,
+        _ = signals.next() => None,
+    };
+    let Some(container) = container else { return Ok(None) };
+
+    let environment = container.environment(&command.variables, extra_environment);
+    let exit_code =
+        container.command(&command.arguments, environment, conversation, &mut signals).await;
+
+    let mut copied_back = Ok(());
+    if exit_code.is_ok() {
+        for path in &command.writes {
+            copied_back = copied_back.and(container.fetch(path).await);
         }
-        let removed = container.remove().await;
-        // Where the run broke, the rest only follows from it.
-        let code = ended?;
-        fetched.and(removed).map(|()| Some(ExitCode::from(code)))
-    })
+    }
+    let removed = container.remove().await;
+
+    // The command's own error comes first, because the other errors only follow from it.
+    let exit_code = exit_code?;
+    copied_back?;
+    removed?;
+    Ok(Some(ExitCode::from(exit_code)))
+}
+
+/// Starts the container and copies the command's files and images into it. Returns `None` if the
+/// caller gave up while the image was being built.
+async fn prepare_container(
+    image: NodeImage,
+    command: &ContainerCommand,
+    abandoned: &CancellationToken,
+) -> Result<Option<Container>, DockerError> {
+    let docker = connect().await?;
+
+    // Only the build watches the token, because it may take minutes. Once the command runs, the end
+    // of its input stops it.
+    let Some(built) = abandoned.run_until_cancelled(image.provide(&docker)).await else {
+        return Ok(None);
+    };
+    let image_lock = built?;
+    let container = Container::start(docker, &image.name()).await?;
+    drop(image_lock);
+
+    let images = container.images(&command.images).await?;
+    let archive = files::pack(&command.reads, &command.input, images)?;
+    container.bring(archive).await?;
+    Ok(Some(container))
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, DockerError> {
@@ -118,23 +148,23 @@ fn runtime() -> Result<tokio::runtime::Runtime, DockerError> {
         .map_err(DockerError::Here)
 }
 
-/// The image that fits this program.
+/// Returns the name of the image for this version of the program.
 fn image() -> String {
     format!("{NODE_IMAGE}:{}", crate::base::build::VERSION)
 }
 
-/// A Docker that answers.
+/// Connects to Docker and checks that it answers.
 async fn connect() -> Result<Docker, DockerError> {
     crate::base::tls::ensure_default_provider();
     let docker =
         docker_client_instance().await.map_err(|error| DockerError::unreachable(&error))?;
-    // Where nothing answers at all, a user waits no longer than this.
-    let asked = docker.clone().with_timeout(std::time::Duration::from_secs(10));
-    asked.ping().await.map_err(|error| DockerError::unreachable(&error))?;
+
+    let ping_client = docker.clone().with_timeout(PING_TIMEOUT);
+    ping_client.ping().await.map_err(|error| DockerError::unreachable(&error))?;
     Ok(docker)
 }
 
-/// The signals that ask this process to end, by their names in the container.
+/// Listeners for the signals that ask this process to end, each with its name for `kill -s`.
 struct Signals(Vec<(&'static str, Signal)>);
 
 impl Signals {
@@ -144,18 +174,22 @@ impl Signals {
             ("TERM", SignalKind::terminate()),
             ("HUP", SignalKind::hangup()),
         ];
-        let all: std::io::Result<_> =
-            kinds.into_iter().map(|(name, kind)| Ok((name, signal(kind)?))).collect();
-        all.map(Self).map_err(DockerError::Here)
+
+        let mut listeners = Vec::new();
+        for (name, kind) in kinds {
+            listeners.push((name, signal(kind).map_err(DockerError::Here)?));
+        }
+        Ok(Self(listeners))
     }
 
-    /// The name of the next one.
+    /// Waits for the next signal and returns its name.
     async fn next(&mut self) -> &'static str {
-        let all = self
+        let waits = self
             .0
             .iter_mut()
             .map(|(name, signal)| Box::pin(async move { signal.recv().await.map(|()| *name) }));
-        futures::future::select_all(all).await.0.unwrap_or("TERM")
+        let (received, _, _) = futures::future::select_all(waits).await;
+        received.unwrap_or("TERM")
     }
 }
 

@@ -1,4 +1,6 @@
-//! Gives Docker the image with this program. Tests that start at the same time build it once.
+//! Builds the Docker image that contains this program.
+//!
+//! A file lock makes sure that tests which start at the same time build the image only once.
 
 use super::{DockerError, error::no_image};
 use crate::{
@@ -12,15 +14,19 @@ use std::{
     time::Duration,
 };
 use testcontainers::bollard::{
-    Docker, errors::Error as Refusal, query_parameters::RemoveImageOptionsBuilder,
+    Docker, errors::Error as BollardError, query_parameters::RemoveImageOptionsBuilder,
 };
 
-/// Which image a command runs in.
+/// How long to wait for another run that holds the lock on the image.
+const LOCK_TIMEOUT: Duration = Duration::from_hours(2);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The image in which a command runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NodeImage {
-    /// It is built once for each version.
+    /// Built once for each version of this program.
     OfVersion,
-    /// It is built for each test run, because a test program changes without getting a new version.
+    /// Built for each test run, because a test program changes without getting a new version.
     OfTestProgram,
 }
 
@@ -32,14 +38,17 @@ impl NodeImage {
         }
     }
 
-    /// Builds the image if it is missing or outdated. No other run replaces it while the returned
-    /// file is open.
+    /// Builds the image if it is missing or outdated.
+    ///
+    /// Returns the lock file: no other run replaces the image while that file is open. Returns
+    /// `None` if the image of this version exists already, because it is never replaced.
     pub(super) async fn provide(self, docker: &Docker) -> Result<Option<File>, DockerError> {
         let name = self.name();
         if self == Self::OfVersion && exists(docker, &name).await? {
             return Ok(None);
         }
-        let lock = lock().await?;
+
+        let lock = acquire_lock().await?;
         if self == Self::OfTestProgram {
             remove_if_outdated(docker, &name, &lock).await?;
         }
@@ -56,45 +65,50 @@ impl NodeImage {
 async fn exists(docker: &Docker, name: &str) -> Result<bool, DockerError> {
     match docker.inspect_image(name).await {
         Ok(_) => Ok(true),
-        Err(Refusal::DockerResponseServerError { status_code: 404, .. }) => Ok(false),
+        Err(BollardError::DockerResponseServerError { status_code: 404, .. }) => Ok(false),
         Err(other) => Err(DockerError::of("to look for the image", other)),
     }
 }
 
-/// nextest starts a process for each test. They share the image: `record` holds the run and the
-/// program that it was built for.
+/// Removes the image unless it was built for this nextest run and this test program.
+///
+/// nextest starts a process for each test. So that they can share the image, `lock_file` records
+/// the run and the program that it was built for.
 async fn remove_if_outdated(
     docker: &Docker,
     name: &str,
-    mut record: &File,
+    mut lock_file: &File,
 ) -> Result<(), DockerError> {
     let program = env::current_exe().map_err(DockerError::Here)?;
     let this_run = env::var("NEXTEST_RUN_ID").ok().map(|id| format!("{id} {}", program.display()));
-    if this_run == Some(io::read_to_string(record).map_err(DockerError::Here)?) {
+    let recorded_run = io::read_to_string(lock_file).map_err(DockerError::Here)?;
+    if this_run == Some(recorded_run) {
         return Ok(());
     }
-    match docker
-        .remove_image(name, Some(RemoveImageOptionsBuilder::new().force(true).build()), None)
-        .await
-    {
-        Ok(_) | Err(Refusal::DockerResponseServerError { status_code: 404, .. }) => {}
+
+    let options = RemoveImageOptionsBuilder::new().force(true).build();
+    match docker.remove_image(name, Some(options), None).await {
+        Ok(_) | Err(BollardError::DockerResponseServerError { status_code: 404, .. }) => {}
         Err(error) => {
             return Err(DockerError::of("to remove the image of the last test run", error));
         }
     }
-    record.set_len(0).map_err(DockerError::Here)?;
-    record.write_all(this_run.unwrap_or_default().as_bytes()).map_err(DockerError::Here)
+
+    lock_file.set_len(0).map_err(DockerError::Here)?;
+    lock_file.write_all(this_run.unwrap_or_default().as_bytes()).map_err(DockerError::Here)
 }
 
-async fn lock() -> Result<File, DockerError> {
+async fn acquire_lock() -> Result<File, DockerError> {
     // A user without a cache folder can still run one command at a time.
-    let file = open_lock().or_else(|_| tempfile::tempfile()).map_err(DockerError::Here)?;
-    let until = Until::within(Duration::from_hours(2)).every(Duration::from_millis(100));
-    until.met("the image of the node", || async { try_lock(&file) }).await?;
+    let file = open_lock_file().or_else(|_| tempfile::tempfile()).map_err(DockerError::Here)?;
+    Until::within(LOCK_TIMEOUT)
+        .every(LOCK_POLL_INTERVAL)
+        .met("the image of the node", || async { try_lock(&file) })
+        .await?;
     Ok(file)
 }
 
-fn open_lock() -> io::Result<File> {
+fn open_lock_file() -> io::Result<File> {
     let folder = cache()?.with_file_name("node-image");
     fs::create_dir_all(&folder)?;
     File::options().create(true).read(true).append(true).open(folder.join("lock"))

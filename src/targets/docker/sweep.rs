@@ -1,53 +1,60 @@
-//! Containers that a killed run left: those that it had no time to tie to itself.
+//! Removes the containers that killed runs left behind.
+//!
+//! A container normally ends with the run that started it. It stays only if the run was killed
+//! before it had started the exec session that ties the two together.
 
-use super::{DockerError, LABEL, connect, runtime};
+use super::{DockerError, LABEL, SHORT_ID_LENGTH, connect, runtime};
 use std::{
     collections::HashMap,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
-use testcontainers::bollard::query_parameters::{
-    ListContainersOptionsBuilder, RemoveContainerOptionsBuilder,
+use testcontainers::bollard::{
+    Docker,
+    query_parameters::{ListContainersOptionsBuilder, RemoveContainerOptionsBuilder},
 };
 
-/// A container that is younger may belong to a run that just begins.
-const YOUNG: Duration = Duration::from_secs(10);
+/// A younger container may belong to a run that is just starting.
+const MINIMUM_AGE: Duration = Duration::from_secs(10);
 
-/// Removes what killed runs left in Docker, and gives the containers' short ids; nothing where no
-/// Docker answers.
+/// Removes the containers that killed runs left behind, and returns their short ids. The list is
+/// empty if Docker does not answer.
 ///
 /// # Errors
-/// [`DockerError`] when Docker does not remove one.
+/// [`DockerError`] if Docker fails to remove a container.
 pub fn sweep() -> Result<Vec<String>, DockerError> {
     runtime()?.block_on(async {
-        let docker = match connect().await {
-            Ok(docker) => docker,
+        match connect().await {
+            Ok(docker) => remove_abandoned_containers(&docker).await,
             Err(error) => {
                 tracing::debug!(%error, "no Docker, so nothing of ours is in it");
-                return Ok(Vec::new());
+                Ok(Vec::new())
             }
-        };
-        let refused = |error| DockerError::of("to clean up", error);
-        let ours = HashMap::from([("label", vec![LABEL])]);
-        let options = ListContainersOptionsBuilder::new().all(true).filters(&ours).build();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let mut removed = Vec::new();
-        for container in docker.list_containers(Some(options)).await.map_err(refused)? {
-            let (Some(id), Some(created)) = (container.id, container.created) else { continue };
-            let about = docker.inspect_container(&id, None).await.map_err(refused)?;
-            // One that is held by its run has a command that holds it.
-            let is_held = about.exec_ids.is_some_and(|commands| !commands.is_empty());
-            if is_held || now < Duration::from_secs(created.unsigned_abs()) + YOUNG {
-                continue;
-            }
-            docker
-                .remove_container(
-                    &id,
-                    Some(RemoveContainerOptionsBuilder::new().force(true).v(true).build()),
-                )
-                .await
-                .map_err(refused)?;
-            removed.push(id.chars().take(12).collect());
         }
-        Ok(removed)
     })
+}
+
+async fn remove_abandoned_containers(docker: &Docker) -> Result<Vec<String>, DockerError> {
+    let refused = |error| DockerError::of("to clean up", error);
+    let filters = HashMap::from([("label", vec![LABEL])]);
+    let list_options = ListContainersOptionsBuilder::new().all(true).filters(&filters).build();
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+
+    let mut removed = Vec::new();
+    for container in docker.list_containers(Some(list_options)).await.map_err(refused)? {
+        let Some(id) = container.id else { continue };
+        let Some(created) = container.created else { continue };
+
+        // A live run keeps an exec session open in its container.
+        let details = docker.inspect_container(&id, None).await.map_err(refused)?;
+        let is_in_use = details.exec_ids.is_some_and(|sessions| !sessions.is_empty());
+        let created_at = Duration::from_secs(created.unsigned_abs());
+        if is_in_use || now < created_at + MINIMUM_AGE {
+            continue;
+        }
+
+        let remove_options = RemoveContainerOptionsBuilder::new().force(true).v(true).build();
+        docker.remove_container(&id, Some(remove_options)).await.map_err(refused)?;
+        removed.push(id.chars().take(SHORT_ID_LENGTH).collect());
+    }
+    Ok(removed)
 }

@@ -1,4 +1,7 @@
-//! Builds the image with this program when Docker lacks it.
+//! Builds the Docker image that contains this program, for a Docker daemon that lacks it.
+//!
+//! On Linux the image is assembled from the programs of this machine. If that is not possible, it
+//! is built from the crate's Dockerfile.
 
 use super::{Image, NODE_IMAGE, Programs, archive};
 use crate::plan::built_in::BuiltIns;
@@ -11,64 +14,76 @@ use std::{
 };
 use tokio::process::Command;
 
-/// What start scripts and probes use of an image's tools, for a machine without a busybox.
+/// The tools that start scripts and probes use. They are copied if this machine has no BusyBox.
 const TOOLS: &str = "awk base64 basename cat chgrp chmod chown cmp cp cut date dd df diff dirname \
                      du echo env expr false find getent grep gzip head hostname id kill ln ls \
                      md5sum mkdir mkfifo mktemp mv od printenv printf ps readlink rm rmdir sed \
                      seq sh sha1sum sha256sum sleep sort stat sync tail tar tee test timeout \
                      touch tr true uname uniq wc which xargs";
 
-/// Gives Docker the image under this name, which keeps it. It serves as the node and as the client.
+/// Builds the image and stores it in Docker as `name`. It serves as both node and client image.
 pub(in crate::targets) async fn build(name: &str) -> anyhow::Result<()> {
-    let of_this_machine = Programs::new(BuiltIns::default(), &Default::default())
-        .image(NODE_IMAGE)
-        .ok()
-        .filter(|_| cfg!(target_os = "linux"));
-    let Some(mut image) = of_this_machine else {
-        let source = Path::new(env!("CARGO_MANIFEST_DIR"));
-        ensure!(
-            source.join("Dockerfile").is_file(),
-            "its source is not at {}; in a checkout, run: docker build --tag {name} .",
-            source.display()
-        );
-        writeln!(
-            io::stderr(),
-            "building the image {name} from the source in {}: once, about 15 minutes",
-            source.display()
-        )?;
-        return docker(&["build", "--tag", name], source.as_os_str()).await;
-    };
+    let node_image = Programs::new(BuiltIns::default(), &Default::default()).image(NODE_IMAGE);
+    match node_image {
+        Ok(image) if cfg!(target_os = "linux") => build_from_local_programs(name, image).await,
+        _ => build_from_source(name).await,
+    }
+}
+
+async fn build_from_source(name: &str) -> anyhow::Result<()> {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR"));
+    ensure!(
+        source.join("Dockerfile").is_file(),
+        "its source is not at {}; in a checkout, run: docker build --tag {name} .",
+        source.display()
+    );
+
+    writeln!(
+        io::stderr(),
+        "building the image {name} from the source in {}: once, about 15 minutes",
+        source.display()
+    )?;
+    run_docker(&["build", "--tag", name], source.as_os_str()).await
+}
+
+async fn build_from_local_programs(name: &str, mut image: Image) -> anyhow::Result<()> {
     writeln!(
         io::stderr(),
         "building the image {name} from the programs of this machine: once, under a minute"
     )?;
     let busybox = add_tools(&mut image);
+
     let folder = tempfile::tempdir()?;
     let file = folder.path().join("image.tar");
-    let (reference, to) = (name.to_owned(), file.clone());
+    let reference = name.to_owned();
+    let destination = file.clone();
     tokio::task::spawn_blocking(move || {
-        archive::write(&image, &reference, busybox.as_deref(), &to)
+        archive::write(&image, &reference, busybox.as_deref(), &destination)
     })
     .await??;
-    docker(&["load", "--quiet", "--input"], file.as_os_str()).await
+
+    run_docker(&["load", "--quiet", "--input"], file.as_os_str()).await
 }
 
-/// Returns the busybox that gives the image its shell and tools. Without one, adds the tools of
-/// this machine to the image.
+/// Returns the path of the BusyBox that will provide the image's shell and tools. If this machine
+/// has none, adds the machine's own tools to the image and returns `None`.
 pub(in crate::targets) fn add_tools(image: &mut Image) -> Option<PathBuf> {
-    let busybox = which::which("busybox").ok();
-    let tools = TOOLS
-        .split(' ')
-        .filter(|_| busybox.is_none())
-        .filter_map(|tool| Some((tool, which::which(tool).ok()?)));
-    image.programs.extend(tools.flat_map(|(tool, path)| {
-        ["/bin", "/usr/bin"].map(|folder| (format!("{folder}/{tool}"), path.clone()))
-    }));
-    busybox
+    if let Ok(busybox) = which::which("busybox") {
+        return Some(busybox);
+    }
+
+    for tool in TOOLS.split(' ') {
+        let Ok(path) = which::which(tool) else { continue };
+        for folder in ["/bin", "/usr/bin"] {
+            image.programs.insert(format!("{folder}/{tool}"), path.clone());
+        }
+    }
+    None
 }
 
-/// Its output is progress: standard output is for the report.
-async fn docker(arguments: &[&str], path: &OsStr) -> anyhow::Result<()> {
+/// Runs `docker ARGUMENTS PATH`. Its progress goes to standard error, because standard output is
+/// reserved for the report.
+async fn run_docker(arguments: &[&str], path: &OsStr) -> anyhow::Result<()> {
     let status = Command::new("docker")
         .args(arguments)
         .arg(path)
@@ -76,8 +91,8 @@ async fn docker(arguments: &[&str], path: &OsStr) -> anyhow::Result<()> {
         .stdout(io::stderr())
         .kill_on_drop(true)
         .status()
-        .await;
-    let status = status.context("the command docker cannot be started")?;
+        .await
+        .context("the command docker cannot be started")?;
     ensure!(status.success(), "docker {} failed ({status})", arguments[0]);
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Runs the images that `docker compose build` has left in Docker. Nothing is built here.
+//! Support for running the images that `docker compose build` has left in Docker. This module
+//! builds nothing itself.
 
 use super::{Programs, WITHOUT, is_without_registries, skeleton::below_root};
 use crate::{
@@ -8,9 +9,10 @@ use crate::{
 use serde_json::Value;
 use std::{fs, path::Path};
 
+/// The JSON pointer to the container in the workload of a Compose service.
 const CONTAINER: &str = "/spec/template/spec/containers/0";
 
-/// With the remedy.
+/// Returns the message for a built image that is not available, including what to do about it.
 pub(super) fn why_missing(image: &BuiltImage) -> String {
     if is_without_registries() {
         return format!(
@@ -27,10 +29,12 @@ pub(super) fn not_in_docker(image: &BuiltImage) -> String {
 }
 
 impl Programs {
-    /// Takes out the mounts that would hide the code and the libraries in a built image.
+    /// Removes the mounts that would hide the code and the libraries in a built image. Edits
+    /// `outgoing`, the JSON that is applied for `service`. Returns the assumption to report, or
+    /// `None` if no mount was removed.
     ///
-    /// Docker binds the whole source tree, and fills a new volume from the image. Here one would be
-    /// incomplete and the other empty.
+    /// Docker bind-mounts the whole source tree, and fills a new volume from the image. Here the
+    /// bind mount would be incomplete and the volume empty.
     pub(in crate::targets) fn uncover_image_files(
         &self,
         service: &Object,
@@ -41,7 +45,8 @@ impl Programs {
             return None;
         }
 
-        let image = self.image(text(&service.json, &format!("{CONTAINER}/image"))).ok()?.unpacked?;
+        let image_name = text(&service.json, &format!("{CONTAINER}/image"));
+        let image = self.image(image_name).ok()?.unpacked?;
         folders.retain(|folder| has_files(&image.tree().join(below_root(Path::new(folder)))));
         if folders.is_empty() {
             return None;
@@ -55,15 +60,9 @@ impl Programs {
             "{} ran the files that its image has at {folders}, without the mounts there",
             service.subject()
         );
-        Some(
-            Assumption::new(
-                Kind::Caveat,
-                Effect::Helps,
-                format!("with the image's own {folders}"),
-                reason,
-            )
-            .about(Topic::Applications),
-        )
+        let subject = format!("with the image's own {folders}");
+        let assumption = Assumption::new(Kind::Caveat, Effect::Helps, subject, reason);
+        Some(assumption.about(Topic::Applications))
     }
 }
 

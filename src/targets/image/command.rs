@@ -1,4 +1,7 @@
-//! Starts a program of `images` in a container whose `command` names a program of the image.
+//! Rewrites a container's `command` so that it starts the program from the config file's `images`.
+//!
+//! A `command` such as `/app/server` names a file of the real image. That file does not exist when
+//! a configured program replaces the image.
 
 use super::Programs;
 use crate::{
@@ -13,79 +16,100 @@ use std::path::Path;
 const LAUNCHERS: &str = "bun bundle celery deno dotnet flask gunicorn java node npm npx perl php \
                          python ruby uv uvicorn yarn";
 
+/// The options with which a launcher takes its code from the command line.
+const INLINE_CODE_OPTIONS: [&str; 2] = ["-c", "-e"];
+
 impl Programs {
-    /// Puts the configured program in the place of the first word of each `command` that needs the
-    /// image.
+    /// Replaces the first word of each `command` that needs the real image with the configured
+    /// program. Edits `outgoing`, the JSON that is applied for `object`.
+    ///
+    /// Returns one assumption for each replaced command.
     pub(in crate::targets) fn replace_commands(
         &self,
         object: &Object,
         outgoing: &mut Value,
     ) -> Vec<Assumption> {
-        let mut records = Vec::new();
-        // An init container must end, and the program is usually a server.
-        for container in Workload::of(object)
-            .iter()
-            .flat_map(Workload::containers)
-            .filter(|container| !container.init)
-        {
-            // A cluster pulls a published image, whatever stands in for it here.
-            let is_published = || Self::is_published(json::text(container.json, "/image"));
-            let chosen = self
-                .chosen_for(&container.image())
-                .filter(|chosen| chosen.redis.is_none() && !is_published());
-            let Some(name) = chosen.and_then(|chosen| chosen.program.file_name()?.to_str()) else {
+        let Some(workload) = Workload::of(object) else { return Vec::new() };
+
+        let mut assumptions = Vec::new();
+        // An init container must exit, and the configured program is usually a server.
+        for container in workload.containers().filter(|container| !container.init) {
+            let Some(program) = self.configured_program_name(&container) else { continue };
+            if !needs_image(&container, program) {
                 continue;
-            };
-            if needs_image(&container, name)
-                && let Some(first) =
-                    outgoing.pointer_mut(&format!("{}/command/0", container.pointer))
-                && *first != name
-            {
-                let text = format!(
-                    "{name} of `images:` ran in place of the command {first} of {}",
-                    object.subject()
-                );
-                records.push(
-                    Assumption::new(
-                        Kind::OwnProgram,
-                        Effect::Helps,
-                        json::text(container.json, "/image"),
-                        text,
-                    )
-                    .about(Topic::Applications),
-                );
-                *first = name.into();
             }
+
+            let pointer = format!("{}/command/0", container.pointer);
+            let Some(first_word) = outgoing.pointer_mut(&pointer) else { continue };
+            if *first_word == program {
+                continue;
+            }
+
+            let image = json::text(container.json, "/image");
+            let text = format!(
+                "{program} of `images:` ran in place of the command {first_word} of {}",
+                object.subject()
+            );
+            let assumption = Assumption::new(Kind::OwnProgram, Effect::Helps, image, text);
+            assumptions.push(assumption.about(Topic::Applications));
+            *first_word = program.into();
         }
-        records
+        assumptions
+    }
+
+    /// Returns the file name of the program that is configured for the container's image. `None` if
+    /// there is none, if it is a Redis server, or if the image is published.
+    fn configured_program_name(&self, container: &Container<'_>) -> Option<&str> {
+        let configured = self.chosen_for(&container.image())?;
+
+        // A cluster pulls a published image, whatever stands in for it here.
+        let image = json::text(container.json, "/image");
+        if configured.redis.is_some() || Self::is_published(image) {
+            return None;
+        }
+
+        configured.program.file_name()?.to_str()
     }
 }
 
-/// Whether the command can run neither from a volume nor with the tools of this machine.
+/// Whether the container's command can run neither from a volume nor with the tools of this
+/// machine. `program` is the file name of the configured program.
 fn needs_image(container: &Container<'_>, program: &str) -> bool {
-    let first = json::text(container.json, "/command/0");
-    let name = first
-        .rsplit('/')
-        .next()
-        .unwrap_or(first)
-        .trim_end_matches(|letter: char| letter.is_ascii_digit() || letter == '.');
+    let executable = json::text(container.json, "/command/0");
     let is_on_machine =
-        ["/usr/bin", "/bin", "/usr/sbin"].iter().any(|folder| is_in_folder(first, folder));
+        ["/usr/bin", "/bin", "/usr/sbin"].iter().any(|folder| is_in_folder(executable, folder));
     if !is_on_machine {
-        return !is_mounted(container, first);
+        return !is_mounted(container, executable);
     }
-    let words = container
+
+    is_launcher(executable) && !has_code_to_launch(container, program)
+}
+
+/// Whether the executable is one of the [`LAUNCHERS`], ignoring a version as in `python3.12`.
+fn is_launcher(executable: &str) -> bool {
+    let file_name = executable.rsplit('/').next().unwrap_or(executable);
+    let name = file_name.trim_end_matches(|letter: char| letter.is_ascii_digit() || letter == '.');
+    LAUNCHERS.split(' ').any(|launcher| launcher == name)
+}
+
+/// Whether a launcher's code is available without the image: it is inline, it is in a volume, or it
+/// is the configured program.
+fn has_code_to_launch(container: &Container<'_>, program: &str) -> bool {
+    let mut arguments = container
         .items("command")
         .chain(container.items("args"))
-        .filter_map(|(_, word)| word.as_str());
-    let code = words
-        .skip(1)
-        .find(|word| !word.starts_with('-') || ["-c", "-e", "-m"].contains(word))
-        .unwrap_or_default();
-    let has_code = ["-c", "-e"].contains(&code)
+        .filter_map(|(_, word)| word.as_str())
+        .skip(1);
+    let code = arguments.find(|argument| selects_code(argument)).unwrap_or_default();
+
+    INLINE_CODE_OPTIONS.contains(&code)
         || is_mounted(container, code)
-        || Path::new(code) == Path::new("/usr/local/bin").join(program);
-    LAUNCHERS.split(' ').any(|launcher| launcher == name) && !has_code
+        || Path::new(code) == Path::new("/usr/local/bin").join(program)
+}
+
+/// Whether a launcher's argument selects the code to run: a file, inline code or a module.
+fn selects_code(argument: &str) -> bool {
+    !argument.starts_with('-') || INLINE_CODE_OPTIONS.contains(&argument) || argument == "-m"
 }
 
 fn is_in_folder(program: &str, folder: &str) -> bool {
@@ -93,12 +117,16 @@ fn is_in_folder(program: &str, folder: &str) -> bool {
     path.starts_with(folder) && path.is_file()
 }
 
+/// Whether `file` looks like a path, and is in one of the container's volumes.
 fn is_mounted(container: &Container<'_>, file: &str) -> bool {
+    if !file.contains(['/', '.']) {
+        return false;
+    }
+
     let path = Path::new(json::text(container.json, "/workingDir")).join(file);
-    file.contains(['/', '.'])
-        && container
-            .items("volumeMounts")
-            .any(|(_, mount)| path.starts_with(json::text(mount, "/mountPath")))
+    container
+        .items("volumeMounts")
+        .any(|(_, mount)| path.starts_with(json::text(mount, "/mountPath")))
 }
 
 #[cfg(test)]

@@ -1,35 +1,36 @@
-//! The exporter of metrics that nearly everybody puts beside a Redis: this machine's own, as its
-//! image has it.
+//! A stand-in for the image of the usual Redis metrics exporter, made from this machine's copy of
+//! the exporter.
 
 use super::{Image, base, lacking, reference::repository};
 use crate::{manifest::ImageRef, targets::Unsupported};
 use std::{collections::BTreeMap, path::PathBuf};
 
-/// The program's name on this machine.
+/// The exporter's name on this machine.
 pub(super) const PROGRAM: &str = "prometheus-redis-exporter";
-/// The image's user and group.
+/// The uid and gid that the image runs as.
 const USER: u32 = 59000;
 
-/// Whether it is the exporter's image, by whatever registry.
+/// Whether this is the exporter's image, from any registry.
 pub(super) fn is_exporter(image: &ImageRef) -> bool {
     repository(image) == "oliver006/redis_exporter"
 }
 
-/// The image around the program: it lies at the root and takes everything from its environment.
+/// Builds the stand-in around `program`. As in the real image, the program is in the root directory
+/// and takes its settings from the environment.
 ///
 /// # Errors
-/// Unsupported, with the remedy, where there is no program.
+/// If `program` is `None`. The error says how to install it.
 pub(super) fn exporter(image: &str, program: Option<PathBuf>) -> Result<Image, Unsupported> {
     let Some(program) = program else {
-        return Err(lacking(
-            image,
-            format!("there is no {PROGRAM} in PATH (Debian, Ubuntu: apt-get install {PROGRAM})"),
-        ));
+        let reason =
+            format!("there is no {PROGRAM} in PATH (Debian, Ubuntu: apt-get install {PROGRAM})");
+        return Err(lacking(image, reason));
     };
-    let name = "/redis_exporter".to_owned();
+
+    let path_in_image = "/redis_exporter".to_owned();
     Ok(Image {
-        programs: BTreeMap::from([(name.clone(), program)]),
-        entrypoint: vec![name],
+        programs: BTreeMap::from([(path_in_image.clone(), program)]),
+        entrypoint: vec![path_in_image],
         user: (USER, USER),
         ..base()
     })

@@ -1,5 +1,7 @@
-//! The `grep` of Alpine, whose library knows `\d` in a pattern; that of this machine takes it for a
-//! `d`. Scripts look for addresses so.
+//! Imitates Alpine's `grep`, whose C library reads `\d` in a pattern as a digit.
+//!
+//! Scripts use `\d` to search for IP addresses. The `grep` of this machine would read it as the
+//! letter `d`, so this wrapper translates the pattern first.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -10,37 +12,41 @@ use std::{
     process::{Command, ExitCode},
 };
 
-/// The program's name.
+/// The name under which this program acts as the wrapper.
 pub(super) const NAME: &str = "grep";
-/// Where each distribution has its own.
-const REAL: &str = "/bin/grep";
+/// The path of the real `grep` on every distribution.
+const REAL_GREP: &str = "/bin/grep";
+/// A shell's exit code for a command that does not exist.
+const COMMAND_NOT_FOUND: u8 = 127;
 
-/// Becomes the machine's own program.
+/// Replaces this process with the real `grep`. Returns only if that fails.
 pub(super) fn grep(arguments: &[OsString]) -> ExitCode {
-    let error = Command::new(REAL)
+    let error = Command::new(REAL_GREP)
         .arg0(NAME)
-        .args(arguments.iter().map(|argument| with_digits(argument)))
+        .args(arguments.iter().map(|argument| expand_digit_classes(argument)))
         .exec();
     eprintln!("{NAME}: {error}");
-    ExitCode::from(127)
+    ExitCode::from(COMMAND_NOT_FOUND)
 }
 
-/// Says `\d` and `\D` as each library knows them.
-fn with_digits(argument: &OsStr) -> OsString {
-    let mut said = Vec::new();
-    let mut letters = argument.as_bytes().iter().copied();
-    while let Some(letter) = letters.next() {
-        if letter != b'\\' {
-            said.push(letter);
+/// Rewrites `\d` and `\D` as bracket expressions, which every C library understands.
+fn expand_digit_classes(argument: &OsStr) -> OsString {
+    let mut expanded = Vec::new();
+    let mut bytes = argument.as_bytes().iter().copied();
+    while let Some(byte) = bytes.next() {
+        if byte != b'\\' {
+            expanded.push(byte);
             continue;
         }
-        match letters.next() {
-            Some(b'd') => said.extend(b"[0-9]"),
-            Some(b'D') => said.extend(b"[^0-9]"),
-            next => said.extend(std::iter::once(letter).chain(next)),
+
+        match bytes.next() {
+            Some(b'd') => expanded.extend(b"[0-9]"),
+            Some(b'D') => expanded.extend(b"[^0-9]"),
+            Some(escaped) => expanded.extend([byte, escaped]),
+            None => expanded.push(byte),
         }
     }
-    OsString::from_vec(said)
+    OsString::from_vec(expanded)
 }
 
 #[cfg(test)]
@@ -54,6 +60,6 @@ mod tests {
     #[case(r"-E", "-E")]
     #[case("\\", "\\")]
     fn digits_are_said_as_each_library_knows_them(#[case] pattern: &str, #[case] said: &str) {
-        assert_eq!(with_digits(OsStr::new(pattern)), said);
+        assert_eq!(expand_digit_classes(OsStr::new(pattern)), said);
     }
 }

@@ -18,34 +18,24 @@ esac
 exec haproxy -W -db "$@"
 "#;
 
-/// Whether it is the official image, from any registry or mirror.
+/// Whether this is the official image, from any registry or mirror.
 pub(super) fn is_haproxy(image: &ImageRef) -> bool {
     repository(image) == "haproxy" || repository(image).ends_with("/library/haproxy")
 }
 
-/// Debian installs it in a folder that a user's PATH leaves out.
+/// Finds this machine's `haproxy`. Debian installs it in a folder that is not in a user's `PATH`.
 pub(super) fn program() -> Option<PathBuf> {
     ["haproxy", "/usr/sbin/haproxy"].into_iter().find_map(|name| which::which(name).ok())
 }
 
-/// The image around the program, or how to install the program.
+/// Builds the stand-in around `program`. If that is `None`, the error says how to install it.
 pub(super) fn haproxy(image: &str, program: Option<PathBuf>) -> Result<Image, Unsupported> {
-    let program = program.ok_or_else(|| {
-        lacking(
-            image,
-            "there is no haproxy in PATH (Debian, Ubuntu: apt-get install haproxy)".into(),
-        )
-    })?;
-    let passwd = format!(
-        "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534::/:/sbin/nologin\nhaproxy:x:{USER}:\
-         {USER}::{HOME}:/bin/sh\n"
-    );
-    let files = [
-        ("/usr/local/bin/docker-entrypoint.sh", ENTRYPOINT.to_owned(), 0o755),
-        ("/etc/passwd", passwd, 0o644),
-        ("/etc/group", format!("root:x:0:\nnogroup:x:65534:\nhaproxy:x:{USER}:\n"), 0o644),
-    ];
-    Ok(Image {
+    let Some(program) = program else {
+        let reason = "there is no haproxy in PATH (Debian, Ubuntu: apt-get install haproxy)";
+        return Err(lacking(image, reason.into()));
+    };
+
+    let mut stand_in = Image {
         programs: BTreeMap::from([("/usr/local/sbin/haproxy".to_owned(), program)]),
         entrypoint: vec!["docker-entrypoint.sh".into()],
         command: ["haproxy", "-f", "/usr/local/etc/haproxy/haproxy.cfg"].map(String::from).into(),
@@ -55,12 +45,18 @@ pub(super) fn haproxy(image: &str, program: Option<PathBuf>) -> Result<Image, Un
             (HOME.into(), (0o755, USER, USER)),
             ("/usr/local/etc/haproxy".into(), (0o755, 0, 0)),
         ]),
-        files: files
-            .into_iter()
-            .map(|(path, content, mode)| (path.into(), (content.into_bytes(), mode, 0, 0)))
-            .collect(),
         ..base()
-    })
+    };
+
+    let passwd = format!(
+        "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534::/:/sbin/nologin\nhaproxy:x:{USER}:\
+         {USER}::{HOME}:/bin/sh\n"
+    );
+    let groups = format!("root:x:0:\nnogroup:x:65534:\nhaproxy:x:{USER}:\n");
+    stand_in.add_root_owned_file("/usr/local/bin/docker-entrypoint.sh", ENTRYPOINT, 0o755);
+    stand_in.add_root_owned_file("/etc/passwd", passwd, 0o644);
+    stand_in.add_root_owned_file("/etc/group", groups, 0o644);
+    Ok(stand_in)
 }
 
 /// Images before 2.4 have no `USER`.

@@ -1,4 +1,9 @@
-//! What stands for a container image on this machine: which programs, which defaults.
+//! Decides what runs for a container image: the real image, or a stand-in made from the programs of
+//! this machine.
+//!
+//! [`Programs`] makes the decision, and the result is an [`Image`]. A program that the config
+//! file's `images` names for an image comes first. Other images are pulled if registries are
+//! enabled. If no registry can be asked, well-known images such as Redis get a built-in stand-in.
 
 pub mod archive;
 #[cfg(any(feature = "docker", feature = "kube"))]
@@ -12,6 +17,7 @@ mod grep;
 mod haproxy;
 mod multicall;
 mod node;
+mod official;
 mod postgres;
 mod redis;
 mod reference;
@@ -38,9 +44,9 @@ pub use multicall::{GLUTTON, GREETER, PAUSE, VISITOR, multicall};
 pub use node::NODE_IMAGE;
 pub(crate) use node::PROGRAMS;
 use redis::Redis;
-use registry::Source;
 pub(crate) use registry::pull_policy;
 pub use registry::{Listener, Unpacked, cache, remove_leftovers};
+use registry::{PullResult, Source};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
@@ -48,24 +54,36 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
 };
 
-/// The image of the client pod: this very program.
+/// The image of the client pod, which contains this program.
 pub const CLIENT_IMAGE: &str = "redis-conformance-client";
+
+/// An environment variable that is set inside the container of `--target docker`. Its value is the
+/// container's id.
+pub(in crate::targets) const INSIDE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
+
+/// An environment variable that turns off registries and the image cache. Stand-ins then run for
+/// all images.
+pub(crate) const WITHOUT: &str = "REDIS_CONFORMANCE_WITHOUT_REGISTRY";
+
 /// The uid of `redis` in the official images.
 const REDIS: u32 = 999;
+/// The `PATH` of a container whose image sets no other.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Where the real server lies in a container; `/usr/local/bin/redis-server` is ours. Beneath the
-/// programs' own directory.
-const REAL: &str = "../share/redis-server";
+/// The path of the real server in a stand-in, relative to `/usr/local/bin`. The `redis-server` in
+/// that folder is this program.
+const REAL_SERVER: &str = "../share/redis-server";
 const REAL_SENTINEL: &str = "../share/redis-sentinel";
-/// The Redis from which Valkey was made.
-const BEFORE_VALKEY: &str = "7.2";
-/// What a container of an image begins with.
+/// The Redis version from which Valkey was forked.
+const VALKEY_FORK_VERSION: &str = "7.2";
+
+/// The files and settings that a container starts with.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Image {
-    /// Programs in `/usr/local/bin`, or where a name with a path says, name → path on this machine.
+    /// Programs: name in the image → path on this machine. A name is either an absolute path or
+    /// relative to `/usr/local/bin`.
     pub programs: BTreeMap<String, PathBuf>,
-    /// Files and folders of this machine that programs open by their paths: here they are seen in
-    /// place, an archive brings them along.
+    /// Files and folders of this machine that the programs open by path. A local container sees
+    /// them in place; an archive contains copies.
     pub opened: Vec<PathBuf>,
     /// `ENTRYPOINT`.
     pub entrypoint: Vec<String>,
@@ -77,69 +95,76 @@ pub struct Image {
     pub directory: PathBuf,
     /// `USER`: uid and gid.
     pub user: (u32, u32),
-    /// Directories that it brings, path → (mode, uid, gid); `VOLUME`s among them, new for each
-    /// container.
+    /// The image's directories: path → (mode, uid, gid). They include its `VOLUME`s, which are
+    /// created for each container.
     pub directories: BTreeMap<PathBuf, (u32, u32, u32)>,
-    /// Files that it brings, path → (content, mode, uid, gid).
+    /// The image's files: path → (content, mode, uid, gid).
     pub files: BTreeMap<PathBuf, (Vec<u8>, u32, u32, u32)>,
-    /// The server of ours that stands for the image, if one does, as reports name it: `dispatcher`.
+    /// The name of our example server that stands in for the image, if one does. Reports show it,
+    /// for example `dispatcher`.
     pub fixture: Option<&'static str>,
-    /// The image itself, where it came from a registry: then it brings all files, and nothing of
-    /// this machine is shown.
+    /// The real image, if it was pulled. It then provides all files, and the container sees none of
+    /// this machine's.
     pub unpacked: Option<Unpacked>,
 }
 
 impl Image {
-    /// The directories that a stand-in declares as volumes.
+    /// Returns the directories that a stand-in for `image` declares as volumes.
     pub(in crate::targets) fn volumes_of_stand_in(&self, image: &ImageRef) -> Vec<PathBuf> {
-        self.directories
-            .keys()
-            .filter(|_| image.declares_data_volume() != Some(false))
-            .cloned()
-            .collect()
+        if image.declares_data_volume() == Some(false) {
+            return Vec::new();
+        }
+        self.directories.keys().cloned().collect()
+    }
+
+    fn add_root_owned_file(&mut self, path: &str, content: impl Into<Vec<u8>>, mode: u32) {
+        self.files.insert(path.into(), (content.into(), mode, 0, 0));
     }
 }
 
-/// What stands for images.
+/// Resolves image references to pulled images or to stand-ins.
 #[derive(Clone, Debug)]
 pub struct Programs {
+    /// The path of this program.
     own: PathBuf,
     built_ins: BuiltIns,
+    /// The installed Redis servers, or why none can be used.
     redis: Result<Vec<Redis>, String>,
-    chosen: Vec<Chosen>,
-    /// The first version of Redis that has all settings of the manifests.
+    chosen: Vec<ConfiguredProgram>,
+    /// The first Redis version that has all settings of the manifests.
     needed_version: Option<(u32, u32)>,
-    /// Where images come from; without it programs of this machine stand for them.
+    /// Pulls images. `None` if registries are turned off, so that only stand-ins run.
     source: Option<Arc<Source>>,
-    /// Those that were reported so far, by any copy.
+    /// The replacements that were reported so far. All clones share them.
     replacements: Arc<Mutex<BTreeSet<Replacement>>>,
 }
 
-/// A program of this machine that runs for an image.
+/// A record that a program of this machine ran instead of an image.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Replacement {
     pub(crate) image: String,
     pub(crate) remark: String,
-    /// This process asked the registry in vain.
+    /// Whether this process tried to pull the image and failed.
     pub(crate) pull_failed: bool,
 }
 
-/// What the user lets stand for the images of a pattern.
+/// A program that the user has configured for the images that match a pattern.
 #[derive(Clone, Debug)]
-struct Chosen {
+struct ConfiguredProgram {
     pattern: String,
     program: PathBuf,
-    /// Where the program is a Redis server.
+    /// Set if the program is a Redis or Valkey server. An error says why its version is unknown.
     redis: Option<Result<Redis, String>>,
 }
 
 impl Programs {
-    /// Looks for Redis servers and their companions and asks for their versions; blocks for some
-    /// milliseconds. What a config file names in `images` goes first: image → program.
+    /// Finds the installed Redis servers and asks for their versions, which blocks for a few
+    /// milliseconds.
+    ///
+    /// `images` is the config file's map from image patterns to programs. It takes precedence.
     pub(crate) fn new(built_ins: BuiltIns, images: &BTreeMap<String, PathBuf>) -> Self {
-        let own = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("/proc/self/exe"));
-        let found = Self {
-            own,
+        let mut programs = Self {
+            own: std::env::current_exe().unwrap_or_else(|_| PathBuf::from("/proc/self/exe")),
             built_ins,
             redis: Redis::find(),
             chosen: Vec::new(),
@@ -147,7 +172,11 @@ impl Programs {
             source: None,
             replacements: Arc::default(),
         };
-        images.iter().fold(found, |programs, (image, program)| programs.with(image, program))
+
+        for (pattern, program) in images {
+            programs = programs.with(pattern, program);
+        }
+        programs
     }
 
     /// Whether the `images` of a config file name a program for the image.
@@ -155,7 +184,7 @@ impl Programs {
         images.keys().any(|pattern| reference::fits(&ImageRef::parse(image), pattern))
     }
 
-    /// Nothing stands for anything.
+    /// Returns an instance without Redis servers, registries or configured programs.
     #[cfg(test)]
     pub(super) fn none() -> Self {
         Self {
@@ -169,27 +198,34 @@ impl Programs {
         }
     }
 
-    /// Lets `program`, by its path or its name in PATH, stand for the images that `pattern`
-    /// (`registry/name:tag`, with `*`) matches; it is started without arguments of its own. A
-    /// `redis-server` or `valkey-server` that stands for an official image does so with all that
-    /// this one has.
+    /// Runs `program` instead of the images that match `pattern` (`registry/name:tag`, with `*`).
+    ///
+    /// `program` is a path or a name in `PATH`, and gets no default arguments. If a `redis-server`
+    /// or `valkey-server` replaces an official image, it also gets that image's entry point, users
+    /// and directories.
     #[must_use]
     pub fn with(mut self, pattern: impl Into<String>, program: impl Into<PathBuf>) -> Self {
-        let program = program.into();
-        let found =
-            if program.components().count() == 1 { which::which(&program).ok() } else { None };
-        let program = found.unwrap_or(program);
-        let is_server = |name: &std::ffi::OsStr| name == redis::SERVER || name == "valkey-server";
-        let redis = program.file_name().is_some_and(is_server).then(|| Redis::at(&program));
-        self.chosen.push(Chosen { pattern: pattern.into(), program, redis });
+        let mut program: PathBuf = program.into();
+        let is_bare_name = program.components().count() == 1;
+        if is_bare_name && let Ok(path) = which::which(&program) {
+            program = path;
+        }
+
+        let is_server = program
+            .file_name()
+            .is_some_and(|name| name == redis::SERVER || name == "valkey-server");
+        let redis = is_server.then(|| Redis::at(&program));
+
+        self.chosen.push(ConfiguredProgram { pattern: pattern.into(), program, redis });
         self
     }
 
-    /// Takes images from Docker on this machine and from registries, and keeps them in `cache`,
-    /// after each pull at most `limit` bytes of them.
+    /// Enables real images, which come from this machine's Docker and from registries.
+    ///
+    /// They are kept in `cache`, which is shrunk to `limit` bytes after each pull.
     ///
     /// # Errors
-    /// When the cache cannot be made.
+    /// If the cache cannot be created.
     pub fn with_registries(
         mut self,
         cache: &Path,
@@ -199,10 +235,10 @@ impl Programs {
     ) -> io::Result<Self> {
         // The container of `--target docker` has no daemon. Docker's images were loaded into its
         // cache.
-        let docker = which::which("docker")
-            .ok()
-            .filter(|_| std::env::var_os(INSIDE).is_none())
-            .map(Docker::by);
+        let is_in_container = std::env::var_os(INSIDE).is_some();
+        let docker =
+            if is_in_container { None } else { which::which("docker").ok().map(Docker::by) };
+
         self.source = Some(Arc::new(Source::open(cache, registries, limit, docker, listener)?));
         Ok(self)
     }
@@ -213,10 +249,12 @@ impl Programs {
         self.source.is_some()
     }
 
-    /// Pulls an image unless something of this machine is to run in its place; call it before
+    /// Pulls an image, unless a program of this machine is meant to replace it. Call this before
     /// starting a container.
     pub async fn fetch(&self, image: &str, policy: Pull) {
-        if let Some(source) = self.source.as_ref().filter(|_| self.needs_pull(image)) {
+        if let Some(source) = &self.source
+            && self.needs_pull(image)
+        {
             source.fetch(image, policy).await;
         }
     }
@@ -227,64 +265,65 @@ impl Programs {
         self.chosen_for(&reference).is_none() && !self.is_ours(&reference)
     }
 
-    /// What came of an image that was fetched: its name to the byte, or why it did not come; `None`
-    /// where none was to come from a registry.
+    /// Returns the outcome of [`Self::fetch`]: the image's name with its digest, or why the pull
+    /// failed. `None` if the image was not to be pulled.
     #[must_use]
     pub fn fetched(&self, image: &str) -> Option<Result<String, String>> {
-        let found = self.source.as_ref()?.found(image)?;
-        Some(
-            found
-                .map(|image| image.unpacked.map(|unpacked| unpacked.origin()).unwrap_or_default())
-                .map_err(|missing| missing.reason),
-        )
+        let outcome = match self.pull_result(image)? {
+            Ok(pulled) => Ok(pulled.unpacked.as_ref().map(Unpacked::origin).unwrap_or_default()),
+            Err(failure) => Err(failure.reason),
+        };
+        Some(outcome)
     }
 
-    /// The Redis servers of this machine: version (`7.0.15`) and path.
+    /// `None` if registries are turned off, or if no pull of the image has finished.
+    fn pull_result(&self, image: &str) -> Option<PullResult> {
+        self.source.as_ref()?.found(image)
+    }
+
+    /// Returns the version (`7.0.15`) and path of each installed Redis server.
     ///
     /// # Errors
-    /// Unsupported, with the remedy, where there is none.
+    /// If there is none. The error says how to install one.
     pub fn redis_servers(&self) -> Result<Vec<(&str, &Path)>, Unsupported> {
-        match &self.redis {
-            Ok(all) => Ok(all
-                .iter()
-                .map(|redis| (redis.version.as_str(), redis.server.as_path()))
-                .collect()),
-            Err(reason) => Err(lacking("redis", reason.clone())),
-        }
+        let servers = self.redis.as_ref().map_err(|reason| lacking("redis", reason.clone()))?;
+        Ok(servers.iter().map(|redis| (redis.version.as_str(), redis.server.as_path())).collect())
     }
 
-    /// Whether the image is the official Redis image, by whatever registry.
+    /// Whether the image is the official Redis image, from any registry.
     #[must_use]
     pub fn is_redis(image: &str) -> bool {
         reference::is_official_redis(&ImageRef::parse(image))
     }
 
-    /// Whether the image is the official one of PostgreSQL.
+    /// Whether the image is the official PostgreSQL image.
     pub(crate) fn is_postgres(image: &str) -> bool {
         postgres::is_postgres(&ImageRef::parse(image))
     }
 
-    /// What runs in the place of an image that did not come from a registry, in words: where its
-    /// tag asks for another version, where it is only a shell, and where its registry could not be
-    /// asked.
+    /// Returns a remark that says what runs instead of an image, and records it for the report.
+    ///
+    /// There is a remark if the tag asks for another Redis version, if the image is only a shell or
+    /// HAProxy, or if its registry could not be asked. A pulled image has none.
     #[must_use]
     pub fn replacement(&self, image: &str) -> Option<String> {
-        let reason = match self.source.as_ref().and_then(|source| source.found(image)) {
+        let pull_error = match self.pull_result(image) {
             Some(Ok(_)) => return None,
-            Some(Err(missing)) => Some(missing.reason),
+            Some(Err(failure)) => Some(failure.reason),
             None => None,
         };
-        let remark = self.replacement_remark(image, reason.as_deref())?;
+        let remark = self.replacement_remark(image, pull_error.as_deref())?;
+
         let replacement = Replacement {
             image: image.to_owned(),
             remark: remark.clone(),
-            pull_failed: reason.is_some(),
+            pull_failed: pull_error.is_some(),
         };
         self.replacements.lock().unwrap_or_else(PoisonError::into_inner).insert(replacement);
         Some(remark)
     }
 
-    /// The same as a record.
+    /// Like [`Self::replacement`], but returns the remark as an assumption.
     pub(in crate::targets) fn record(&self, image: &str) -> Option<Assumption> {
         let kind = if self.redis_for(&ImageRef::parse(image)).is_some() {
             Kind::OtherVersion
@@ -298,66 +337,78 @@ impl Programs {
         self.replacements.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect()
     }
 
-    fn replacement_remark(&self, image: &str, reason: Option<&str>) -> Option<String> {
+    fn replacement_remark(&self, image: &str, pull_error: Option<&str>) -> Option<String> {
         let reference = ImageRef::parse(image);
-        let because = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
-        if shell::is_shell(&reference) && self.chosen_for(&reference).is_none() {
+        let is_configured = self.chosen_for(&reference).is_some();
+        let pull_failed = pull_error.is_some();
+        let because = pull_error.map(|reason| format!(": {reason}")).unwrap_or_default();
+
+        if shell::is_shell(&reference) && !is_configured {
             return Some(format!(
                 "{image}: the shell and the tools of this machine run in its place{because}"
             ));
         }
-        if haproxy::is_haproxy(&reference) && self.chosen_for(&reference).is_none() {
-            return haproxy::program().map(|_| {
+
+        if haproxy::is_haproxy(&reference) && !is_configured {
+            let is_installed = haproxy::program().is_some();
+            return is_installed.then(|| {
                 format!("{image}: the HAProxy of this machine runs in its place{because}")
             });
         }
-        if reason.is_some()
-            && (exporter::is_exporter(&reference) || postgres::is_postgres(&reference))
-        {
-            return self
-                .stand_in(image)
-                .ok()
-                .map(|_| format!("{image}: a program of this machine runs in its place{because}"));
+
+        if pull_failed && (exporter::is_exporter(&reference) || postgres::is_postgres(&reference)) {
+            let is_installed = self.stand_in(image).is_ok();
+            return is_installed
+                .then(|| format!("{image}: a program of this machine runs in its place{because}"));
         }
+
         let redis = self.redis_for(&reference)?.ok()?;
-        let is_same = redis.is(reference.tag.as_deref().unwrap_or_default())
-            && (Self::is_redis(image) || self.chosen_for(&reference).is_some());
-        (!is_same || reason.is_some())
-            .then(|| format!("{image}: Redis {} runs in its place{because}", redis.version))
+        let tag = reference.tag.as_deref().unwrap_or_default();
+        // A Valkey tag is not a Redis version, so it only counts for a configured server.
+        let is_same_version = redis.is(tag) && (Self::is_redis(image) || is_configured);
+        if is_same_version && !pull_failed {
+            return None;
+        }
+        Some(format!("{image}: Redis {} runs in its place{because}", redis.version))
     }
 
-    fn chosen_for(&self, image: &ImageRef) -> Option<&Chosen> {
-        self.chosen.iter().find(|chosen| reference::fits(image, &chosen.pattern))
+    fn chosen_for(&self, image: &ImageRef) -> Option<&ConfiguredProgram> {
+        self.chosen.iter().find(|configured| reference::fits(image, &configured.pattern))
     }
 
-    /// The server that stands for an official Redis image, or why none does; `None` where it is
-    /// another image, or another program stands for it.
+    /// Returns the server that stands in for an official Redis or Valkey image, or why none can.
+    ///
+    /// `None` for any other image, and if the configured program is not a server.
     pub(crate) fn redis_for(&self, image: &ImageRef) -> Option<Result<&Redis, &String>> {
-        let is_redis = reference::is_official_redis(image);
-        match (self.chosen_for(image), &self.redis) {
-            (Some(chosen), _) if reference::repository(image) == "redis" || image.is_official() => {
-                chosen.redis.as_ref().map(Result::as_ref)
+        if let Some(configured) = self.chosen_for(image) {
+            let is_server_image = reference::repository(image) == "redis" || image.is_official();
+            if !is_server_image {
+                return None;
             }
-            (None, Ok(all)) if is_redis => {
-                redis::choose(all, image.tag.as_deref().unwrap_or_default(), self.needed_version)
-                    .map(Ok)
-            }
-            (None, Ok(all)) if reference::is_valkey(image) => {
-                redis::choose(all, BEFORE_VALKEY, self.needed_version).map(Ok)
-            }
-            (None, Err(reason)) if is_redis || reference::is_valkey(image) => Some(Err(reason)),
-            _ => None,
+            return configured.redis.as_ref().map(Result::as_ref);
+        }
+
+        let wanted_version = if reference::is_official_redis(image) {
+            image.tag.as_deref().unwrap_or_default()
+        } else if reference::is_valkey(image) {
+            VALKEY_FORK_VERSION
+        } else {
+            return None;
+        };
+
+        match &self.redis {
+            Ok(servers) => redis::choose(servers, wanted_version, self.needed_version).map(Ok),
+            Err(reason) => Some(Err(reason)),
         }
     }
 
-    /// Whether registries have the image: a cluster gets it from there, whatever stands for it on
-    /// this machine.
+    /// Whether the image is a well-known public one. A cluster pulls such an image, whatever stands
+    /// in for it on this machine.
     #[must_use]
     pub fn is_published(image: &str) -> bool {
         let reference = ImageRef::parse(image);
-        let is_valkey = reference::is_valkey(&reference);
-        Self::is_redis(image)
-            || is_valkey
+        reference::is_official_redis(&reference)
+            || reference::is_valkey(&reference)
             || exporter::is_exporter(&reference)
             || haproxy::is_haproxy(&reference)
             || postgres::is_postgres(&reference)
@@ -365,108 +416,108 @@ impl Programs {
     }
 
     /// Whether the image has the name of one of our example servers, but another registry or tag.
-    /// The example then runs only if the image cannot be had.
+    /// The example then runs only if the image cannot be pulled.
     pub(in crate::targets) fn may_be_own_server(&self, image: &str) -> bool {
         let reference = ImageRef::parse(image);
-        self.fixture(reference::repository(&reference)).is_some() && !self.is_ours(&reference)
+        let has_example_name = self.example_server(reference::repository(&reference)).is_some();
+        has_example_name && !self.is_ours(&reference)
     }
 
-    /// Whether the image is this program, in whatever role; no registry has it.
+    /// Whether the image is this program in one of its roles. No registry has such an image.
     fn is_ours(&self, image: &ImageRef) -> bool {
         let repository = reference::repository(image);
+        if repository == CLIENT_IMAGE || repository == NODE_IMAGE {
+            return true;
+        }
+
+        let Some((server, _)) = self.example_server(repository) else { return false };
         let has_example_tag = image.registry == "docker.io" && image.tag.as_deref() == Some("1.0");
-        [CLIENT_IMAGE, NODE_IMAGE].contains(&repository)
-            || self
-                .fixture(repository)
-                .is_some_and(|(server, _)| has_example_tag || server.replaces_any_tag)
+        has_example_tag || server.replaces_any_tag
     }
 
-    /// The example server that stands in for an image, and its arguments.
-    fn fixture(&self, repository: &str) -> Option<(&'static ExampleServer, Vec<String>)> {
+    /// Returns the example server that stands in for a repository, and its arguments.
+    fn example_server(&self, repository: &str) -> Option<(&'static ExampleServer, Vec<String>)> {
         self.built_ins
             .servers()
             .find_map(|server| Some((server, server.arguments_for(repository)?)))
     }
 
-    /// What stands for the image.
+    /// Returns the pulled image, or else its stand-in.
     ///
     /// # Errors
-    /// Unsupported, with the remedy, where nothing does.
+    /// If neither is available. The error says what to do.
     pub fn image(&self, image: &str) -> Result<Image, Unsupported> {
-        match self.source.as_ref().and_then(|source| source.found(image)) {
-            None => self.stand_in(image),
-            Some(Ok(pulled)) => Ok(pulled),
-            Some(Err(missing))
-                if missing.is_docker_error
-                    || !(missing.unasked || self.may_be_own_server(image)) =>
-            {
-                Err(lacking(image, missing.reason))
-            }
-            Some(Err(missing)) => self
-                .stand_in(image)
-                .map_err(|none| lacking(image, format!("{}; {}", missing.reason, none.reason))),
+        let failure = match self.pull_result(image) {
+            None => return self.stand_in(image),
+            Some(Ok(pulled)) => return Ok(pulled),
+            Some(Err(failure)) => failure,
+        };
+
+        let may_fall_back =
+            !failure.is_docker_error && (failure.unasked || self.may_be_own_server(image));
+        if !may_fall_back {
+            return Err(lacking(image, failure.reason));
         }
+
+        self.stand_in(image)
+            .map_err(|error| lacking(image, format!("{}; {}", failure.reason, error.reason)))
     }
 
-    /// What of this machine stands for the image.
+    /// Builds a stand-in for the image from the programs of this machine.
     fn stand_in(&self, image: &str) -> Result<Image, Unsupported> {
         let reference = ImageRef::parse(image);
-        if let Some(redis) = self.redis_for(&reference) {
-            let redis = redis.map_err(|reason| lacking(image, reason.clone()))?;
-            let official = official(redis, &self.own, reference.tag.as_deref().unwrap_or_default());
-            return Ok(if reference::is_valkey(&reference) {
-                of_valkey(official, &reference, &self.own)
-            } else {
-                official
-            });
-        }
-        if let Some(Chosen { program, .. }) = self.chosen_for(&reference) {
-            if program.extension().is_some_and(|extension| {
-                ["tar", "tgz", "gz"].iter().any(|archive| extension == *archive)
-            }) {
-                let reason = format!(
-                    "{} is an archive, and `images:` takes a program; use `docker load` instead",
-                    program.display()
-                );
-                return Err(lacking(image, reason));
+
+        if let Some(server) = self.redis_for(&reference) {
+            let server = server.map_err(|reason| lacking(image, reason.clone()))?;
+            if reference::is_valkey(&reference) {
+                return Ok(official::valkey_stand_in(server, &self.own, &reference));
             }
-            return Ok(named(
-                &program.file_name().unwrap_or_default().to_string_lossy(),
-                program,
-                Vec::new(),
-            ));
+            let tag = reference.tag.as_deref().unwrap_or_default();
+            return Ok(official::redis_stand_in(server, &self.own, tag));
         }
+
+        if let Some(configured) = self.chosen_for(&reference) {
+            return configured_stand_in(image, &configured.program);
+        }
+
         if let Some(built) = BuiltImage::of(image) {
             return Err(lacking(image, built::why_missing(&built)));
         }
-        if reference::repository(&reference) == CLIENT_IMAGE {
-            return Ok(named("redis-conformance", &self.own, vec![PAUSE.into()]));
+
+        self.built_in_stand_in(image, &reference)
+    }
+
+    /// Builds one of our own images, or the stand-in for a well-known image other than Redis.
+    fn built_in_stand_in(&self, image: &str, reference: &ImageRef) -> Result<Image, Unsupported> {
+        let repository = reference::repository(reference);
+        if repository == CLIENT_IMAGE {
+            return Ok(single_program_image("redis-conformance", &self.own, vec![PAUSE.into()]));
         }
-        if reference::repository(&reference) == NODE_IMAGE {
-            return self
-                .redis
-                .as_ref()
-                .map(|servers| node::node(&self.own, servers))
-                .map_err(|reason| lacking(image, reason.clone()));
+        if repository == NODE_IMAGE {
+            let servers = self.redis.as_ref().map_err(|reason| lacking(image, reason.clone()))?;
+            return Ok(node::node(&self.own, servers));
         }
-        if exporter::is_exporter(&reference) {
+
+        if exporter::is_exporter(reference) {
             return exporter::exporter(image, which::which(exporter::PROGRAM).ok());
         }
-        if haproxy::is_haproxy(&reference) {
+        if haproxy::is_haproxy(reference) {
             return haproxy::haproxy(image, haproxy::program());
         }
-        if postgres::is_postgres(&reference) {
+        if postgres::is_postgres(reference) {
             return postgres::postgres(image);
         }
-        if shell::is_shell(&reference) {
-            return Ok(shell::shell(&reference));
+        if shell::is_shell(reference) {
+            return Ok(shell::shell(reference));
         }
-        if let Some((server, arguments)) = self.fixture(reference::repository(&reference)) {
+
+        if let Some((server, arguments)) = self.example_server(repository) {
             return Ok(Image {
                 fixture: Some(server.name),
-                ..named(server.program, &self.own, arguments)
+                ..single_program_image(server.program, &self.own, arguments)
             });
         }
+
         let reason = format!(
             "nothing here stands for it; name a program in redis-conformance.yaml:\n  \
                  images:\n    \"{image}\": /path/to/program"
@@ -475,11 +526,27 @@ impl Programs {
     }
 }
 
-/// Nothing here stands for an image; the reason comes with the remedy.
+/// Builds the stand-in for an image from the program that the user has configured for it.
+fn configured_stand_in(image: &str, program: &Path) -> Result<Image, Unsupported> {
+    let extension = program.extension().unwrap_or_default();
+    if matches!(extension.to_str(), Some("tar" | "tgz" | "gz")) {
+        let reason = format!(
+            "{} is an archive, and `images:` takes a program; use `docker load` instead",
+            program.display()
+        );
+        return Err(lacking(image, reason));
+    }
+
+    let name = program.file_name().unwrap_or_default().to_string_lossy();
+    Ok(single_program_image(&name, program, Vec::new()))
+}
+
+/// The error for an image that cannot run here. `reason` should include what to do about it.
 fn lacking(image: &str, reason: String) -> Unsupported {
     Unsupported { capability: Capability::Program(image.to_owned()), reason }
 }
 
+/// Returns an image that has only the default `PATH` and working directory.
 fn base() -> Image {
     Image {
         environment: vec![("PATH".into(), PATH.into())],
@@ -488,8 +555,8 @@ fn base() -> Image {
     }
 }
 
-/// One program, which is started by the name that it has there.
-fn named(name: &str, program: &Path, command: Vec<String>) -> Image {
+/// Returns an image whose entry point is `program`, installed as `name`.
+fn single_program_image(name: &str, program: &Path, command: Vec<String>) -> Image {
     Image {
         programs: BTreeMap::from([(name.to_owned(), program.to_owned())]),
         entrypoint: vec![name.to_owned()],
@@ -498,88 +565,7 @@ fn named(name: &str, program: &Path, command: Vec<String>) -> Image {
     }
 }
 
-/// The official image: entry point, server without protected mode, `/data`.
-fn official(redis: &Redis, own: &Path, tag: &str) -> Image {
-    let (group, grep) = if tag.contains("alpine") { (1000, Some(grep::NAME)) } else { (999, None) };
-    let ours = [entrypoint::NAME, "redis-server", "redis-sentinel"]
-        .into_iter()
-        .chain(grep)
-        .map(|name| (name, own));
-    let real = [REAL, REAL_SENTINEL].map(|name| (name, redis.server.as_path()));
-    let mut programs = redis.others.clone();
-    programs.extend(ours.chain(real).map(|(name, path)| (name.to_owned(), path.to_owned())));
-    let passwd = format!(
-        "root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/:/sbin/nologin\nredis:x:\
-         {REDIS}:{group}::/home/redis:/bin/sh\n"
-    );
-    let groups = format!("root:x:0:root\nnobody:x:65534:\nredis:x:{group}:\n");
-    let mut files = vec![("/etc/passwd", passwd), ("/etc/group", groups)];
-    if redis::major(tag).or_else(|| redis::major(&redis.version)).is_some_and(|major| major >= 8) {
-        files.push((entrypoint::SINCE_8, String::new()));
-    }
-    for (version, mark) in [((6, 2), entrypoint::BEFORE_6_2), ((7, 0), entrypoint::BEFORE_7)] {
-        if redis::is_before(tag, version) && !redis::is_before(&redis.version, version) {
-            files.push((mark, String::new()));
-        }
-    }
-    let mut image = base();
-    image.environment.push(("REDIS_VERSION".into(), redis.version.clone()));
-    Image {
-        programs,
-        entrypoint: vec![entrypoint::NAME.into()],
-        command: vec!["redis-server".into()],
-        directory: "/data".into(),
-        directories: BTreeMap::from([("/data".into(), (0o755, REDIS, group))]),
-        files: files
-            .into_iter()
-            .map(|(path, content)| (path.into(), (content.into_bytes(), 0o644, 0, 0)))
-            .collect(),
-        ..image
-    }
-}
-
-/// Valkey's image has the programs and the user under names of its own, too.
-fn of_valkey(mut image: Image, reference: &ImageRef, own: &Path) -> Image {
-    if let Some(cli) =
-        image.programs.get("redis-cli").cloned().filter(|_| reference.versions()[1].0 >= 9)
-    {
-        image.programs.extend([
-            (entrypoint::REAL_CLI.to_owned(), cli),
-            ("redis-cli".to_owned(), own.to_owned()),
-        ]);
-    }
-    let named = |(name, path): (&String, &PathBuf)| {
-        Some((format!("valkey-{}", name.strip_prefix("redis-")?), path.clone()))
-    };
-    let programs: Vec<_> = image.programs.iter().filter_map(named).collect();
-    image.programs.extend(programs);
-    image.command = vec!["valkey-server".into()];
-    for file in ["/etc/passwd", "/etc/group"] {
-        if let Some((content, ..)) = image.files.get_mut(Path::new(file)) {
-            let text = String::from_utf8_lossy(content).into_owned();
-            let own = text
-                .lines()
-                .filter(|line| line.starts_with("redis:"))
-                .map(|line| line.replacen("redis", "valkey", 1) + "\n");
-            content.extend(own.collect::<String>().into_bytes());
-        }
-    }
-    // Its entry point still drops root by the old means, and its versions are no versions of Redis.
-    image.files.retain(|path, _| {
-        ![entrypoint::SINCE_8, entrypoint::BEFORE_6_2].iter().any(|mark| path == Path::new(mark))
-    });
-    image.files.insert(entrypoint::OF_VALKEY.into(), (Vec::new(), 0o644, 0, 0));
-    image
-}
-
-/// Set for the command in the container of `--target docker`, to the id of that.
-pub(in crate::targets) const INSIDE: &str = "REDIS_CONFORMANCE_IN_DOCKER";
-
-/// If set, no image comes from a registry or its cache: programs of this machine run in their
-/// place.
-pub(crate) const WITHOUT: &str = "REDIS_CONFORMANCE_WITHOUT_REGISTRY";
-
-/// Whether all images are those of this machine.
+/// Whether the environment turns off registries, so that only stand-ins run.
 pub(crate) fn is_without_registries() -> bool {
     std::env::var_os(WITHOUT).is_some_and(|value| !value.is_empty())
 }
@@ -668,14 +654,16 @@ mod tests {
             (image.command, image.directories[Path::new("/data")]),
             (vec!["valkey-server".to_owned()], (0o755, 999, 999))
         );
-        assert!(image.programs.contains_key("valkey-server") && image.programs[REAL] == server);
+        assert!(
+            image.programs.contains_key("valkey-server") && image.programs[REAL_SERVER] == server
+        );
         assert!(
             String::from_utf8_lossy(&image.files[Path::new("/etc/passwd")].0)
                 .contains("\nvalkey:x:999:")
         );
         let by_itself = programs().image("valkey/valkey:8").expect("a Redis stands for it");
         assert_eq!(
-            (by_itself.command, by_itself.programs[REAL].as_path()),
+            (by_itself.command, by_itself.programs[REAL_SERVER].as_path()),
             (vec!["valkey-server".to_owned()], Path::new("/usr/bin/redis-server"))
         );
     }
@@ -702,7 +690,7 @@ mod tests {
         let programs = programs().with("redis:8.2-alpine", &server);
         let image = programs.image("docker.io/library/redis:8.2-alpine").expect("stands");
         assert_eq!(
-            (&image.programs[REAL], image.directories[Path::new("/data")]),
+            (&image.programs[REAL_SERVER], image.directories[Path::new("/data")]),
             (&server, (0o755, 999, 1000))
         );
         assert_eq!(

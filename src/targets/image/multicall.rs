@@ -1,4 +1,7 @@
-//! The names under which this program plays a part of an image, inside a container.
+//! Lets this binary act as other programs inside a container, the way BusyBox does.
+//!
+//! Stand-in images contain it under names such as `redis-server` or `grep`. Our helper pods start
+//! it with a hidden first argument such as `__pause`.
 
 use super::{canary, entrypoint, grep};
 use nix::{
@@ -7,63 +10,81 @@ use nix::{
 };
 use std::{env, ffi::OsString, hint::black_box, path::Path, process::ExitCode};
 
-/// The hidden argument of a client pod's main process: waits to be asked to end.
+/// The hidden command of a client pod's main process. It waits for SIGTERM or SIGINT.
 pub const PAUSE: &str = "__pause";
-/// The hidden argument of a pod that tries what its cluster enforces: says its user, and takes more
-/// memory than it may.
+/// The hidden command of a pod that tests which limits its cluster enforces. It prints its uid and
+/// then allocates more memory than its limit allows.
 pub const GLUTTON: &str = "__glutton";
-/// The hidden argument of a pod that greets each visitor.
+/// The hidden command of a TCP server that sends a greeting to every client.
 pub const GREETER: &str = "__greeter";
-/// The hidden argument of a pod that goes to the address after it, repeatedly.
+/// The hidden command of a client that keeps connecting to the address in the next argument.
 pub const VISITOR: &str = "__visitor";
-/// The hidden argument of an init container that waits until it reaches the host and port after it.
+/// The hidden command of an init container that waits until it can connect to the host and port in
+/// the next two arguments.
 pub(crate) const ADMISSION: &str = "__admission";
-/// In MiB; a machine without limits bears it.
-const FILL: usize = 256;
 
-/// Plays the part that the program's name or its first argument asks for, if they ask for one; to
-/// be called before anything else.
+/// The memory that [`GLUTTON`] allocates. It is little enough not to harm a machine that enforces
+/// no limits.
+const ALLOCATED_MIB: usize = 256;
+const MIB: usize = 1 << 20;
+
+/// Runs the program that this binary's name or first argument selects, and returns its exit code.
+/// Returns `None` if they select none.
+///
+/// Call this before anything else.
 #[must_use]
 pub fn multicall() -> Option<ExitCode> {
-    let mut arguments = env::args_os();
-    let name = arguments.next()?;
-    let name = Path::new(&name).file_name()?.to_str()?.to_owned();
-    let rest: Vec<OsString> = arguments.collect();
-    match name.as_str() {
-        entrypoint::NAME => Some(entrypoint::entrypoint(rest)),
-        "redis-server" | "valkey-server" => Some(entrypoint::server("redis-server", &rest)),
-        "redis-sentinel" | "valkey-sentinel" => Some(entrypoint::server("redis-sentinel", &rest)),
+    let mut command_line = env::args_os();
+    let invoked_as = command_line.next()?;
+    let name = Path::new(&invoked_as).file_name()?.to_str()?;
+    let arguments: Vec<OsString> = command_line.collect();
+
+    match name {
+        entrypoint::NAME => Some(entrypoint::entrypoint(arguments)),
+        "redis-server" | "valkey-server" => Some(entrypoint::server("redis-server", &arguments)),
+        "redis-sentinel" | "valkey-sentinel" => {
+            Some(entrypoint::server("redis-sentinel", &arguments))
+        }
         "redis-cli" | "valkey-cli" if Path::new(entrypoint::REAL_CLI).exists() => {
-            Some(entrypoint::valkey_cli(&rest))
+            Some(entrypoint::valkey_cli(&arguments))
         }
-        grep::NAME => Some(grep::grep(&rest)),
-        _ if rest.first().is_some_and(|first| first == PAUSE) => Some(pause()),
-        _ if rest.first().is_some_and(|first| first == GLUTTON) => Some(glutton()),
-        _ if rest.first().is_some_and(|first| first == GREETER) => Some(canary::greet()),
-        _ if rest.first().is_some_and(|first| first == VISITOR) => {
-            Some(canary::visit(rest.get(1)?.to_str()?))
+        grep::NAME => Some(grep::grep(&arguments)),
+        _ => run_hidden_command(&arguments),
+    }
+}
+
+/// Returns `None` if the first argument is not a hidden command, or if its operands are invalid.
+fn run_hidden_command(arguments: &[OsString]) -> Option<ExitCode> {
+    match arguments.first()?.to_str()? {
+        PAUSE => Some(wait_for_termination()),
+        GLUTTON => Some(exceed_memory_limit()),
+        GREETER => Some(canary::greet()),
+        VISITOR => {
+            let address = arguments.get(1)?.to_str()?;
+            Some(canary::visit(address))
         }
-        _ if rest.first().is_some_and(|first| first == ADMISSION) => Some(canary::await_admission(
-            rest.get(1)?.to_str()?,
-            rest.get(2)?.to_str()?.parse().ok()?,
-        )),
+        ADMISSION => {
+            let host = arguments.get(1)?.to_str()?;
+            let port = arguments.get(2)?.to_str()?.parse().ok()?;
+            Some(canary::await_admission(host, port))
+        }
         _ => None,
     }
 }
 
-fn glutton() -> ExitCode {
+fn exceed_memory_limit() -> ExitCode {
     println!("uid {}", getuid());
-    let taken: Vec<Vec<u8>> = (0..FILL).map(|_| black_box(vec![1; 1 << 20])).collect();
-    println!("took {} MiB", taken.len());
+    let blocks: Vec<Vec<u8>> = (0..ALLOCATED_MIB).map(|_| black_box(vec![1; MIB])).collect();
+    println!("took {} MiB", blocks.len());
     ExitCode::SUCCESS
 }
 
-fn pause() -> ExitCode {
+fn wait_for_termination() -> ExitCode {
     let mut signals = SigSet::empty();
-    for signal in [Signal::SIGTERM, Signal::SIGINT] {
-        signals.add(signal);
-    }
-    // Before any thread exists: blocked signals wait to be taken.
+    signals.add(Signal::SIGTERM);
+    signals.add(Signal::SIGINT);
+
+    // No other thread exists yet, so a blocked signal stays pending until `wait` takes it.
     match signals.thread_block().and_then(|()| signals.wait()) {
         Ok(_) => ExitCode::SUCCESS,
         Err(error) => {

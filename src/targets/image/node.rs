@@ -1,17 +1,18 @@
-//! The image of a machine for runs in Docker: this program with all the programs of this machine
-//! that a run starts.
+//! The image in which `--target docker` runs. It contains this program and every program of this
+//! machine that a run may start.
 
-use super::{Image, base, haproxy, postgres::postgres, redis::Redis};
+use super::{Image, base, haproxy, postgres, redis::Redis};
 use crate::targets::image_store::machine_certificates;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
 };
 
-/// The image's name; its tag is this program's version.
+/// The name of the image for runs in Docker. Its tag is this program's version.
 pub const NODE_IMAGE: &str = "redis-conformance-node";
 
-/// What a run starts beside Redis and PostgreSQL, where this machine has it.
+/// The programs that a run starts besides Redis and PostgreSQL. The image gets those that are
+/// installed on this machine.
 pub(crate) const PROGRAMS: [&str; 9] = [
     "bash",
     "helm",
@@ -24,11 +25,11 @@ pub(crate) const PROGRAMS: [&str; 9] = [
     "promtool",
 ];
 
-/// `openssl` makes no certificate without its configuration. That of this machine may include files
-/// that lie elsewhere.
-const OPENSSL: (&str, &str) = (
-    "/usr/lib/ssl/openssl.cnf",
-    "[req]
+const OPENSSL_CONFIG_PATH: &str = "/usr/lib/ssl/openssl.cnf";
+
+/// `openssl` cannot create a certificate without a configuration. This machine's own is not copied,
+/// because it may include other files.
+const OPENSSL_CONFIG: &str = "[req]
 distinguished_name = subject
 x509_extensions = authority
 [subject]
@@ -36,36 +37,54 @@ x509_extensions = authority
 subjectKeyIdentifier = hash
 authorityKeyIdentifier = keyid:always,issuer
 basicConstraints = critical, CA:true
-",
-);
+";
 
-/// Where TLS libraries look for CA certificates. The container pulls an image itself if the
-/// manifests do not name it.
-const CERTIFICATES: &str = "/etc/ssl/certs/ca-certificates.crt";
+/// Where TLS libraries look for CA certificates. The container needs them because it pulls an image
+/// itself if the manifests do not name it.
+const CERTIFICATES_PATH: &str = "/etc/ssl/certs/ca-certificates.crt";
 
-/// The image: each Redis lies where it lies here, as runs look for it there.
-pub(super) fn node(own: &Path, servers: &[Redis]) -> Image {
-    let found = PROGRAMS
-        .into_iter()
-        .filter_map(|name| Some((format!("/usr/bin/{name}"), which::which(name).ok()?)));
-    let redis = servers.iter().flat_map(|redis| redis.others.values().chain([&redis.server]));
-    let mut programs: BTreeMap<String, PathBuf> =
-        redis.map(|path| (path.display().to_string(), path.clone())).chain(found).collect();
-    programs.insert("/usr/bin/redis-conformance".into(), own.to_owned());
-    programs.extend(haproxy::program().map(|path| ("/usr/bin/haproxy".to_owned(), path)));
+/// Builds the image from this program and the given Redis servers.
+pub(super) fn node(own_program: &Path, servers: &[Redis]) -> Image {
     let mut image = Image {
-        programs,
+        programs: collect_programs(own_program, servers),
         entrypoint: vec!["redis-conformance".into()],
         directory: "/work".into(),
         ..base()
     };
-    // Without it, promises about tenants are not proven in the container either.
-    if let Ok(postgres) = postgres("postgres") {
-        image.programs.extend(postgres.programs);
-        image.opened = postgres.opened;
-        image.files = postgres.files;
+
+    // Guarantees about tenants need PostgreSQL. If this machine lacks it, they stay unproven in the
+    // container too.
+    if let Ok(database) = postgres::postgres("postgres") {
+        image.programs.extend(database.programs);
+        image.opened = database.opened;
+        image.files = database.files;
     }
-    image.files.insert(OPENSSL.0.into(), (OPENSSL.1.into(), 0o644, 0, 0));
-    image.files.insert(CERTIFICATES.into(), (machine_certificates().into_bytes(), 0o644, 0, 0));
+
+    image.add_root_owned_file(OPENSSL_CONFIG_PATH, OPENSSL_CONFIG, 0o644);
+    image.add_root_owned_file(CERTIFICATES_PATH, machine_certificates(), 0o644);
     image
+}
+
+/// Returns a map from each program's path in the image to its path on this machine.
+fn collect_programs(own_program: &Path, servers: &[Redis]) -> BTreeMap<String, PathBuf> {
+    let mut programs = BTreeMap::new();
+
+    // Each Redis keeps the path that it has on this machine, because a run looks for it there.
+    for redis in servers {
+        for path in redis.others.values().chain([&redis.server]) {
+            programs.insert(path.display().to_string(), path.clone());
+        }
+    }
+
+    for name in PROGRAMS {
+        if let Ok(path) = which::which(name) {
+            programs.insert(format!("/usr/bin/{name}"), path);
+        }
+    }
+
+    programs.insert("/usr/bin/redis-conformance".to_owned(), own_program.to_owned());
+    if let Some(path) = haproxy::program() {
+        programs.insert("/usr/bin/haproxy".to_owned(), path);
+    }
+    programs
 }

@@ -1,170 +1,222 @@
-//! The Redis servers of this machine, and which of them stands for a tag.
+//! Finds the Redis servers that are installed on this machine, and chooses one for an image tag.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs,
+    fs, io,
     path::{Path, PathBuf},
-    process::{Command, Stdio},
+    process::{Child, Command, Stdio},
 };
 
-/// The file name by which a server is known.
+/// The file name of a Redis server.
 pub(super) const SERVER: &str = "redis-server";
-/// Where servers lie beside the distribution's: `redis-8.8/bin/redis-server`.
-const BESIDE: &str = "/usr/local/lib";
-/// Programs of the official image that are the server itself, which looks at its name.
-const CHECKS: [&str; 2] = ["redis-check-aof", "redis-check-rdb"];
-/// The official image's other programs, that of its busybox too which others lack; they may be
-/// missing.
+/// The folder for versions other than the distribution's, as in `redis-8.8/bin/redis-server`.
+const EXTRA_VERSIONS_FOLDER: &str = "/usr/local/lib";
+/// Programs of the official image that are the server binary under another name.
+const SERVER_ALIASES: [&str; 2] = ["redis-check-aof", "redis-check-rdb"];
+/// The other programs of the official image, which this machine may lack. `flock` is here because
+/// the image's BusyBox has it and other builds do not.
 const TOOLS: [&str; 3] = ["redis-cli", "redis-benchmark", "flock"];
 
-/// A server with what belongs to it.
+/// A Redis server that is installed on this machine.
 #[derive(Clone, Debug)]
 pub(crate) struct Redis {
     pub(super) server: PathBuf,
     pub(crate) version: String,
+    /// The programs that accompany the server, such as `redis-cli`: name → path.
     pub(super) others: BTreeMap<String, PathBuf>,
 }
 
 impl Redis {
-    /// The one at this path.
+    /// Asks the server at this path for its version.
     pub(super) fn at(server: &Path) -> Result<Self, String> {
-        Self::all([server.to_path_buf()]).remove(0)
+        let query = start_version_query(server);
+        Self::from_version_query(server.to_path_buf(), query)
     }
 
-    /// Every server in PATH and beside the distribution's, in that order; the error is why there is
-    /// none.
+    /// Returns all installed servers, starting with those in `PATH`.
+    ///
+    /// Fails if there is none, or if one does not report its version.
     pub(super) fn find() -> Result<Vec<Self>, String> {
-        let mut beside: Vec<PathBuf> = fs::read_dir(BESIDE)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .map(|entry| entry.path())
-            .collect();
-        beside.retain(|folder| {
-            folder.file_name().is_some_and(|name| name.to_string_lossy().starts_with("redis-"))
-        });
-        beside.sort();
-        let beside = beside
-            .into_iter()
-            .map(|folder| folder.join("bin").join(SERVER))
-            .filter(|server| server.is_file());
-        let mut seen = BTreeSet::new();
-        let mut servers: Vec<PathBuf> =
-            which::which_all(SERVER).into_iter().flatten().chain(beside).collect();
-        servers.retain(|server| {
-            seen.insert(fs::canonicalize(server).unwrap_or_else(|_| server.clone()))
-        });
-        if servers.is_empty() {
+        let paths = installed_server_paths();
+        if paths.is_empty() {
             return Err("there is no redis-server in PATH (Debian, Ubuntu: apt-get install \
                         redis-server; Fedora: dnf install redis; Arch: pacman -S redis)"
                 .into());
         }
-        Self::all(servers).into_iter().collect()
+
+        // Start all queries first, so that they run in parallel.
+        let queries: Vec<_> = paths.iter().map(|path| start_version_query(path)).collect();
+
+        // Wait for every process, even after one has failed.
+        let mut results = Vec::new();
+        for (path, query) in paths.into_iter().zip(queries) {
+            results.push(Self::from_version_query(path, query));
+        }
+        results.into_iter().collect()
     }
 
-    /// Asks all of them at once for their versions.
-    fn all(servers: impl IntoIterator<Item = PathBuf>) -> Vec<Result<Self, String>> {
-        let ask = |server: PathBuf| {
-            let asked = Command::new(&server)
-                .arg("--version")
-                .stdin(Stdio::null())
-                .stdout(Stdio::piped())
-                .stderr(Stdio::null())
-                .spawn();
-            (server, asked)
+    /// Waits for `redis-server --version` and parses its output.
+    fn from_version_query(server: PathBuf, query: io::Result<Child>) -> Result<Self, String> {
+        let output = query
+            .and_then(Child::wait_with_output)
+            .map_err(|error| format!("{} --version: {error}", server.display()))?;
+
+        let text = String::from_utf8_lossy(&output.stdout);
+        let Some(version) = text.split_whitespace().find_map(|word| word.strip_prefix("v=")) else {
+            return Err(format!(
+                "{} --version does not say its version: {}",
+                server.display(),
+                text.trim()
+            ));
         };
-        let asked: Vec<_> = servers.into_iter().map(ask).collect();
-        let answered = asked.into_iter().map(|(server, asked)| {
-            let output = asked.and_then(std::process::Child::wait_with_output);
-            let output =
-                output.map_err(|error| format!("{} --version: {error}", server.display()))?;
-            let text = String::from_utf8_lossy(&output.stdout);
-            let version =
-                text.split_whitespace().find_map(|word| word.strip_prefix("v=")).map(str::to_owned);
-            let version = version.ok_or_else(|| {
-                format!("{} --version does not say its version: {}", server.display(), text.trim())
-            })?;
-            Ok(Self { others: others(&server), server, version })
-        });
-        answered.collect()
+
+        Ok(Self { others: find_tools(&server), server, version: version.to_owned() })
     }
 
-    /// Whether it exits on this setting. Blocks for some milliseconds.
+    /// Whether the server refuses to start with this setting. Blocks for a few milliseconds.
     pub(super) fn refuses(&self, setting: &str, value: &str) -> bool {
-        // The invalid port ends a server that accepts the setting, before it opens anything.
+        // A server that accepts the setting exits on the invalid port, before it opens anything.
         let output = Command::new(&self.server)
             .args([&format!("--{setting}"), value, "--port", "none"])
             .output();
         output.is_ok_and(|output| String::from_utf8_lossy(&output.stderr).contains(setting))
     }
 
-    /// Whether the version is one that the tag means; a tag without a number means any.
+    /// Whether the server's version matches the image tag. A tag without a number matches any.
     pub(crate) fn is(&self, tag: &str) -> bool {
-        alike(&self.version, tag) == numbers(tag).len()
+        common_prefix_length(&self.version, tag) == version_numbers(tag).len()
     }
 }
 
-fn others(server: &Path) -> BTreeMap<String, PathBuf> {
-    let beside = |name: &str| {
-        server.parent().map(|directory| directory.join(name)).filter(|path| path.is_file())
-    };
-    let tools = TOOLS.into_iter().filter_map(|name| {
-        Some((name.to_owned(), beside(name).or_else(|| which::which(name).ok())?))
+/// Returns the paths of all installed servers, without those that lead to the same file.
+fn installed_server_paths() -> Vec<PathBuf> {
+    let mut paths: Vec<PathBuf> = Vec::new();
+    if let Ok(in_path) = which::which_all(SERVER) {
+        paths.extend(in_path);
+    }
+    paths.extend(extra_version_paths());
+
+    let mut seen = BTreeSet::new();
+    paths.retain(|path| {
+        let real_path = fs::canonicalize(path).unwrap_or_else(|_| path.clone());
+        seen.insert(real_path)
     });
-    tools.chain(CHECKS.map(|name| (name.to_owned(), server.to_owned()))).collect()
+    paths
 }
 
-/// The nearest server. If that lacks settings which came with the version `needed` and which the
-/// image has, the oldest one with them.
+/// Returns the servers in [`EXTRA_VERSIONS_FOLDER`], sorted by folder name.
+fn extra_version_paths() -> Vec<PathBuf> {
+    let Ok(entries) = fs::read_dir(EXTRA_VERSIONS_FOLDER) else { return Vec::new() };
+    let mut folders: Vec<PathBuf> = entries
+        .flatten()
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with("redis-"))
+        .map(|entry| entry.path())
+        .collect();
+    folders.sort();
+
+    folders
+        .into_iter()
+        .map(|folder| folder.join("bin").join(SERVER))
+        .filter(|server| server.is_file())
+        .collect()
+}
+
+fn start_version_query(server: &Path) -> io::Result<Child> {
+    Command::new(server)
+        .arg("--version")
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::null())
+        .spawn()
+}
+
+/// Returns the programs that accompany a server: name → path.
+fn find_tools(server: &Path) -> BTreeMap<String, PathBuf> {
+    let mut tools = BTreeMap::new();
+    for name in TOOLS {
+        if let Some(path) = find_tool(server, name) {
+            tools.insert(name.to_owned(), path);
+        }
+    }
+    for name in SERVER_ALIASES {
+        tools.insert(name.to_owned(), server.to_owned());
+    }
+    tools
+}
+
+/// Looks for a tool in the server's folder, and then in `PATH`.
+fn find_tool(server: &Path, name: &str) -> Option<PathBuf> {
+    let next_to_server = server.parent().map(|folder| folder.join(name));
+    next_to_server.filter(|path| path.is_file()).or_else(|| which::which(name).ok())
+}
+
+/// Chooses the server that stands in for an image tag.
+///
+/// That is normally the nearest version. `needed` is the first version that has all settings of the
+/// manifests. If the image is that new and the nearest server is not, the oldest server that is new
+/// enough is chosen instead.
 pub(super) fn choose<'a>(
-    all: &'a [Redis],
+    servers: &'a [Redis],
     tag: &str,
     needed: Option<(u32, u32)>,
 ) -> Option<&'a Redis> {
-    let nearest = nearest(all, tag)?;
-    let Some(needed) =
-        needed.filter(|needed| is_before(&nearest.version, *needed) && !is_before(tag, *needed))
-    else {
+    let nearest = nearest(servers, tag)?;
+    let Some(needed) = needed else { return Some(nearest) };
+
+    let server_has_settings = !is_before(&nearest.version, needed);
+    let image_lacks_settings = is_before(tag, needed);
+    if server_has_settings || image_lacks_settings {
         return Some(nearest);
-    };
-    let later = all.iter().filter(|redis| !is_before(&redis.version, needed));
-    Some(later.min_by_key(|redis| numbers(&redis.version)).unwrap_or(nearest))
+    }
+
+    let oldest_with_settings = servers
+        .iter()
+        .filter(|redis| !is_before(&redis.version, needed))
+        .min_by_key(|redis| version_numbers(&redis.version));
+    Some(oldest_with_settings.unwrap_or(nearest))
 }
 
-/// The server whose version has most in common with the tag, and of several the newest. A tag that
-/// is older than all gets the oldest.
-fn nearest<'a>(all: &'a [Redis], tag: &str) -> Option<&'a Redis> {
-    let oldest = all
-        .iter()
-        .min_by_key(|redis| numbers(&redis.version))
-        .filter(|oldest| major(tag).is_some_and(|own| Some(own) < major(&oldest.version)));
-    // Of equal ones the last is taken, and what stands first in PATH should be.
-    oldest.or_else(|| {
-        all.iter().rev().max_by_key(|redis| (alike(&redis.version, tag), numbers(&redis.version)))
+/// Returns the server whose version shares the longest prefix with the tag; the newest if several
+/// do. A tag whose major version is older than all servers gets the oldest one.
+fn nearest<'a>(servers: &'a [Redis], tag: &str) -> Option<&'a Redis> {
+    let oldest = servers.iter().min_by_key(|redis| version_numbers(&redis.version))?;
+    if let Some(tag_major) = major(tag)
+        && let Some(oldest_major) = major(&oldest.version)
+        && tag_major < oldest_major
+    {
+        return Some(oldest);
+    }
+
+    // `max_by_key` returns the last of equal servers. Reversing makes the first in `PATH` win.
+    servers.iter().rev().max_by_key(|redis| {
+        (common_prefix_length(&redis.version, tag), version_numbers(&redis.version))
     })
 }
 
-/// How many numbers of a version and a tag are the same from the left.
-fn alike(version: &str, tag: &str) -> usize {
-    numbers(version).iter().zip(numbers(tag)).take_while(|(one, other)| *one == other).count()
+/// Counts the leading numbers that a version and a tag share: 2 for `7.2.5` and `7.2.1-alpine`.
+fn common_prefix_length(version: &str, tag: &str) -> usize {
+    let pairs = version_numbers(version).into_iter().zip(version_numbers(tag));
+    pairs.take_while(|(left, right)| left == right).count()
 }
 
-/// Whether a version or a tag means a Redis before this one; `6` means the last one that begins so.
-pub(super) fn is_before(text: &str, version: (u32, u32)) -> bool {
-    match numbers(text)[..] {
-        [major] => major < version.0,
-        [major, minor, ..] => (major, minor) < version,
+/// Whether a version or tag is older than `limit`, a major and minor version. A tag such as `6`
+/// means the latest 6.x.
+pub(super) fn is_before(text: &str, limit: (u32, u32)) -> bool {
+    let (limit_major, _) = limit;
+    match version_numbers(text)[..] {
+        [major] => major < limit_major,
+        [major, minor, ..] => (major, minor) < limit,
         [] => false,
     }
 }
 
-/// The first number of a version or a tag.
+/// Returns the first number of a version or tag.
 pub(super) fn major(text: &str) -> Option<u32> {
-    numbers(text).first().copied()
+    version_numbers(text).first().copied()
 }
 
-/// The numbers that a version or a tag begins with: `8.2-alpine3.22` has 8 and 2.
-fn numbers(text: &str) -> Vec<u32> {
+/// Returns the numbers that a version or tag begins with: 8 and 2 for `8.2-alpine3.22`.
+fn version_numbers(text: &str) -> Vec<u32> {
     let version = text.split(|c: char| !c.is_ascii_digit() && c != '.').next().unwrap_or_default();
     version.split('.').map_while(|number| number.parse().ok()).collect()
 }

@@ -1,13 +1,15 @@
-//! Which image a reference means: the official Redis, or what a user's pattern names; and what an
-//! image of ours is called.
+//! Interprets image references: recognizes the official images, matches the patterns of the config
+//! file's `images`, and validates the names of the images that we build.
 
 use crate::{
     base::glob::Glob,
     manifest::{Family, ImageRef, compose::BuiltImage},
 };
 
-/// The repository as people write it: without the `library/` of Docker's own registry and of its
-/// mirror at Amazon.
+const MAX_TAG_LENGTH: usize = 128;
+
+/// Returns the repository as people write it, without the `library/` prefix of Docker Hub and of
+/// its mirror at Amazon.
 pub(super) fn repository(image: &ImageRef) -> &str {
     match image.repository.strip_prefix("library/").unwrap_or(&image.repository) {
         "docker/library/redis" => "redis",
@@ -15,73 +17,88 @@ pub(super) fn repository(image: &ImageRef) -> &str {
     }
 }
 
-/// Whether it is the official image of Redis, straight or from a mirror.
+/// Whether this is the official Redis image, from Docker Hub or from a mirror.
 pub(super) fn is_official_redis(image: &ImageRef) -> bool {
     image.family() == Some(Family::Redis)
 }
 
-/// Whether it is the official image of Valkey, which is made like that of Redis.
+/// Whether this is the official Valkey image, which is laid out like the Redis image.
 pub(super) fn is_valkey(image: &ImageRef) -> bool {
     image.family() == Some(Family::Valkey)
 }
 
-/// What an archive calls its image.
+/// The names under which an archive stores its image.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Names {
-    /// As containerd and the kubelet know it: `docker.io/library/redis:7-alpine`.
+    /// The form that containerd and the kubelet use: `docker.io/library/redis:7-alpine`.
     pub(super) full: String,
-    /// As Docker and people write it: `redis:7-alpine`.
+    /// The form that Docker and people use: `redis:7-alpine`.
     pub(super) familiar: String,
-    /// `7-alpine`.
+    /// The tag alone: `7-alpine`.
     pub(super) tag: String,
 }
 
-/// The names of an image that is to be found under this reference; the error says what is wrong
-/// with it.
-pub(super) fn names(text: &str) -> Result<Names, &'static str> {
-    let mut image = ImageRef::parse(text);
-    if image.digest.take().is_some() {
+/// Parses the reference for an image that we build. The error says why it is not a valid name.
+pub(super) fn names(reference: &str) -> Result<Names, &'static str> {
+    let mut image = ImageRef::parse(reference);
+    if image.digest.is_some() {
         return Err(
             "a digest is that of one content only, and this one's is another; leave it out",
         );
     }
+
     let tag = image.tag.get_or_insert_with(|| "latest".into()).clone();
-    let word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    if tag.len() > 128
-        || !tag.bytes().next().is_some_and(word)
-        || !tag.bytes().all(|byte| word(byte) || b".-".contains(&byte))
-    {
+    if !is_valid_tag(&tag) {
         return Err("a tag is of letters, digits, `_`, `.` and `-`, at most 128 of them");
     }
-    let lower = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let part = |part: &str| {
-        let ends = part.bytes().next().zip(part.bytes().next_back());
-        ends.is_some_and(|(first, last)| lower(first) && lower(last))
-            && part.bytes().all(|byte| lower(byte) || b"._-".contains(&byte))
-    };
-    if !image.repository.split('/').all(part) {
+
+    if !image.repository.split('/').all(is_valid_path_component) {
         return Err(
             "a name is of lower-case letters, digits, `_`, `.` and `-`, in parts between `/`",
         );
     }
+
     Ok(Names { full: image.full(), familiar: image.to_string(), tag })
 }
 
-/// Whether the user's pattern means it: with or without registry, with or without tag.
+fn is_valid_tag(tag: &str) -> bool {
+    let is_word = |letter: char| letter.is_ascii_alphanumeric() || letter == '_';
+    let has_valid_letters = tag.chars().all(|letter| is_word(letter) || ".-".contains(letter));
+    tag.len() <= MAX_TAG_LENGTH && tag.starts_with(is_word) && has_valid_letters
+}
+
+fn is_valid_path_component(component: &str) -> bool {
+    let has_valid_ends =
+        component.starts_with(is_lowercase_or_digit) && component.ends_with(is_lowercase_or_digit);
+    let has_valid_letters =
+        component.chars().all(|letter| is_lowercase_or_digit(letter) || "._-".contains(letter));
+    has_valid_ends && has_valid_letters
+}
+
+fn is_lowercase_or_digit(letter: char) -> bool {
+    letter.is_ascii_lowercase() || letter.is_ascii_digit()
+}
+
+/// Whether a pattern of the config file matches the image. The pattern may omit the registry, the
+/// tag or both.
 pub(super) fn fits(image: &ImageRef, pattern: &str) -> bool {
+    let pattern = Glob::stars(pattern);
     if let Some(built) = BuiltImage::of(&image.to_string()) {
-        return built.config_keys().iter().any(|key| Glob::stars(pattern).matches(key));
+        return built.config_keys().iter().any(|key| pattern.matches(key));
     }
-    let (registry, repository) = (&image.registry, repository(image));
-    let tag = image.tag.as_deref().unwrap_or(if image.digest.is_some() { "" } else { "latest" });
-    let names = [
+
+    let registry = &image.registry;
+    let repository = repository(image);
+    let default_tag = if image.digest.is_some() { "" } else { "latest" };
+    let tag = image.tag.as_deref().unwrap_or(default_tag);
+
+    let spellings = [
         format!("{repository}:{tag}"),
         format!("{registry}/{repository}:{tag}"),
         repository.to_owned(),
         format!("{registry}/{repository}"),
     ];
-    let pattern = Glob::stars(pattern);
-    names.iter().any(|name| pattern.matches(name))
+    spellings.iter().any(|spelling| pattern.matches(spelling))
 }
 
 #[cfg(test)]

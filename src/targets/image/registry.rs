@@ -1,7 +1,9 @@
-//! Images that come from registries: each is pulled once a run, for all containers of it. It
-//! decides nothing about what else may stand for them.
+//! Gets real images from the cache, from this machine's Docker or from their registries.
+//!
+//! Each image is pulled once per run, however many containers use it. Whether a stand-in runs after
+//! a failed pull is decided in the parent module.
 
-use super::{Image, base, built};
+use super::{Image, PATH, base, built};
 use crate::{
     manifest::{ImageRef, compose::BuiltImage, json::text},
     targets::{
@@ -19,33 +21,37 @@ use std::{
     collections::BTreeMap,
     env, fmt, io,
     path::{Path, PathBuf},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 use tokio::sync::OnceCell;
 
-/// What containers get that are given no other.
-const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+/// The tools that the scripts of our own init containers call.
+const INIT_TOOLS: [&str; 7] = ["sh", "chmod", "chown", "cp", "ls", "mkdir", "stat"];
 
-/// What the scripts of our own init containers call.
-const TOOLS: [&str; 7] = ["sh", "chmod", "chown", "cp", "ls", "mkdir", "stat"];
-
-/// Set in the container of `--target docker`: a [`Supplied`] as JSON.
+/// An environment variable that is set in the container of `--target docker`. Its value is a
+/// [`Supplied`] as JSON.
 pub(super) const SUPPLIED: &str = "REDIS_CONFORMANCE_SUPPLIED_IMAGES";
 
-/// The images that the host has looked for. Each is in the container's cache, or is missing for
-/// this reason.
+/// The images that the host tried to get for the container of `--target docker`, each with its
+/// failure. `None` means that the image is in the container's cache.
 pub(super) type Supplied = BTreeMap<String, Option<Missing>>;
 
-/// Why an image did not come from its registry.
+pub(super) type PullResult = Result<Image, Missing>;
+
+/// A callback for the progress of pulls. It gets the image's name as written in the manifests, and
+/// its progress. `None` means that the pull has finished or failed.
+pub type Listener = Box<dyn Fn(&str, Option<Progress>) + Send + Sync>;
+
+/// The reason why an image could not be pulled.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Missing {
-    /// What happened, and what to do.
+    /// A message that says what happened and what to do.
     pub(super) reason: String,
-    /// Whether the registry could not be asked, so that nothing is known of the image.
+    /// Whether the registry could not be asked, so that nothing is known about the image.
     pub(super) unasked: bool,
-    /// Whether Docker failed. It may have the image, so no other runs in its place.
+    /// Whether Docker failed. Docker may have the image, so no stand-in may run instead.
     pub(super) is_docker_error: bool,
-    /// Whether the registry knows no such name, as with an image that was built here.
+    /// Whether the registry does not know the name, as with an image that was built locally.
     may_be_own_build: bool,
 }
 
@@ -57,50 +63,56 @@ impl From<ImageError> for Missing {
             ImageError::Unknown { reference, near, .. } => {
                 near.is_empty() && ImageRef::parse(reference).withdrawn_to().is_none()
             }
-            other => matches!(other, ImageError::Login { known: false, .. }),
+            ImageError::Login { known: false, .. } => true,
+            _ => false,
         };
         Self { unasked, is_docker_error, may_be_own_build, ..missing(error) }
     }
 }
 
-/// What a run knows of a registry.
+/// Wraps any error as a failed pull, with none of the flags set.
+pub(super) fn missing(error: impl Into<anyhow::Error>) -> Missing {
+    Missing {
+        reason: format!("{:#}", error.into()),
+        unasked: false,
+        is_docker_error: false,
+        may_be_own_build: false,
+    }
+}
+
+/// Whether a registry has been reachable in this run.
 #[derive(Default)]
 enum Availability {
     #[default]
     Unknown,
-    Answers,
-    /// It gave no answer, for this reason.
+    Up,
+    /// The registry did not answer, for this reason.
     Down(String),
 }
 
-/// When the registry is asked for the image of a container.
+/// Returns a container's `imagePullPolicy`.
 pub(crate) fn pull_policy(container: &Value) -> Pull {
     match text(container, "/imagePullPolicy") {
         "Always" => Pull::Always,
         "Never" => Pull::Never,
-        // What the API server fills in.
+        // The API server's default for the tag `latest`.
         "" if ImageRef::parse(text(container, "/image")).is_latest() => Pull::Always,
         _ => Pull::IfNotPresent,
     }
 }
 
-type Found = Result<Image, Missing>;
-
-/// Hears how far an image is, by its name in the manifests; of nothing once it is there, or does
-/// not come.
-pub type Listener = Box<dyn Fn(&str, Option<Progress>) + Send + Sync>;
-
-/// The registries of a run, and what came from them so far.
+/// Pulls the images of a run and remembers the results.
 pub(super) struct Source {
     store: Store,
     registries: Registries,
-    /// Bytes that the cache may have after a pull.
-    limit: u64,
+    /// The size in bytes to which the cache is shrunk after a pull.
+    cache_limit: u64,
     docker: Option<Docker>,
     listener: Listener,
-    found: Mutex<BTreeMap<String, Arc<OnceCell<Found>>>>,
-    /// By registry. The first pull holds the lock until it has an answer, so that a registry that
-    /// is down is waited for once.
+    /// The result of each pull, by image. The cell is empty while the pull is in progress.
+    pulls: Mutex<BTreeMap<String, Arc<OnceCell<PullResult>>>>,
+    /// The availability of each registry. The first pull holds the inner lock until it has an
+    /// answer, so the run waits only once for a registry that is down.
     availability: Mutex<BTreeMap<String, Arc<Mutex<Availability>>>>,
     supplied: Supplied,
 }
@@ -115,101 +127,123 @@ impl Source {
     pub(super) fn open(
         cache: &Path,
         registries: Registries,
-        limit: u64,
+        cache_limit: u64,
         docker: Option<Docker>,
         listener: Listener,
     ) -> io::Result<Self> {
         let store = Store::open(cache)?;
-        let supplied =
-            env::var(SUPPLIED).map_or(Ok(Supplied::new()), |json| serde_json::from_str(&json))?;
+        let supplied: Supplied = match env::var(SUPPLIED) {
+            Ok(json) => serde_json::from_str(&json)?,
+            Err(_) => BTreeMap::new(),
+        };
+
         Ok(Self {
             store,
             registries,
-            limit,
+            cache_limit,
             docker,
             listener,
-            found: Mutex::default(),
+            pulls: Mutex::default(),
             availability: Mutex::default(),
             supplied,
         })
     }
 
-    /// Pulls the image if nobody did so in this run.
+    /// Pulls the image, unless this run has already tried to.
     pub(super) async fn fetch(self: &Arc<Self>, image: &str, policy: Pull) {
-        let cell = Arc::clone(
-            self.found
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .entry(image.to_owned())
-                .or_default(),
-        );
-        let pull = || async {
-            let (source, image) = (Arc::clone(self), image.to_owned());
-            tokio::task::spawn_blocking(move || source.pull(&image, policy))
-                .await
-                .unwrap_or_else(|error| Err(missing(anyhow::anyhow!("pulling it failed: {error}"))))
-        };
-        cell.get_or_init(pull).await;
+        let cell = Arc::clone(lock(&self.pulls).entry(image.to_owned()).or_default());
+        cell.get_or_init(|| self.pull_on_thread(image, policy)).await;
     }
 
-    /// What `docker compose build` has left in Docker. A registry may have a stranger's image of
-    /// that name, so none is asked.
-    fn of_compose(&self, image: &BuiltImage) -> Found {
-        match self.pull(&image.name(), Pull::Never) {
-            Err(missing) if missing.unasked => {
-                Err(Missing { reason: built::why_missing(image), unasked: false, ..missing })
-            }
-            found => found,
-        }
+    /// Returns the result of the image's pull; `None` if no pull has finished yet.
+    pub(super) fn found(&self, image: &str) -> Option<PullResult> {
+        lock(&self.pulls).get(image)?.get().cloned()
     }
 
-    fn pull(&self, image: &str, policy: Pull) -> Found {
+    async fn pull_on_thread(self: &Arc<Self>, image: &str, policy: Pull) -> PullResult {
+        let puller = Arc::clone(self);
+        let image = image.to_owned();
+        tokio::task::spawn_blocking(move || puller.pull(&image, policy))
+            .await
+            .unwrap_or_else(|error| Err(missing(anyhow::anyhow!("pulling it failed: {error}"))))
+    }
+
+    /// Gets the image from Docker if Docker has it, and otherwise from the cache or its registry.
+    /// With [`Pull::Always`], the registry comes first.
+    fn pull(&self, image: &str, policy: Pull) -> PullResult {
         if let Some(built) = BuiltImage::of(image) {
-            return self.of_compose(&built);
+            return self.take_compose_build(&built);
         }
+
+        // In the container of `--target docker`, the host has already tried to pull the image.
         let policy = match self.supplied.get(image) {
-            Some(Some(missing)) => return Err(missing.clone()),
+            Some(Some(failure)) => return Err(failure.clone()),
             Some(None) if policy == Pull::Always => Pull::IfNotPresent,
             _ => policy,
         };
-        let newest = match (policy == Pull::Always).then(|| self.of_registry(image, policy)) {
-            Some(Ok(pulled)) if !pulled.is_saved => return begun(pulled, String::new()),
-            other => other,
-        };
-        let lookup = self
-            .docker
-            .as_ref()
-            .map_or(Ok(Lookup::Absent), |docker| self.store.look_up(docker, image));
-        let lookup = lookup.map_err(|error| Missing { is_docker_error: true, ..missing(error) })?;
-        let note = match &lookup {
-            Lookup::Taken => {
-                // An image that is in use is not removed.
-                let taken = self.cached(image).map_err(missing)?;
-                self.make_room();
-                return begun(taken, String::new());
+
+        let mut first_attempt = None;
+        if policy == Pull::Always {
+            match self.pull_from_registry(image, policy) {
+                Ok(pulled) if !pulled.is_saved => return runnable_image(pulled, String::new()),
+                failed_or_from_docker => first_attempt = Some(failed_or_from_docker),
             }
+        }
+
+        let lookup = self.look_up_in_docker(image)?;
+        let docker_note = match &lookup {
+            Lookup::Taken => return self.use_image_from_docker(image),
             Lookup::Absent => String::new(),
             Lookup::Foreign(reason) => format!("; Docker was skipped: {reason}"),
             Lookup::Unreachable(message) => {
                 note_on_docker(message, env::var("DOCKER_HOST").ok().as_deref())
             }
         };
-        match newest.unwrap_or_else(|| self.of_registry(image, policy)) {
-            Ok(pulled) => begun(pulled, note),
-            Err(missing)
-                if missing.may_be_own_build && note.is_empty() && lookup != Lookup::Absent =>
-            {
-                Err(Missing {
-                    reason: missing.reason + ". If you have built it here, start Docker",
-                    ..missing
-                })
+
+        match first_attempt.unwrap_or_else(|| self.pull_from_registry(image, policy)) {
+            Ok(pulled) => runnable_image(pulled, docker_note),
+            Err(mut failure) => {
+                let has_no_daemon = docker_note.is_empty() && lookup != Lookup::Absent;
+                if failure.may_be_own_build && has_no_daemon {
+                    failure.reason.push_str(". If you have built it here, start Docker");
+                } else {
+                    failure.reason.push_str(&docker_note);
+                }
+                Err(failure)
             }
-            Err(missing) => Err(Missing { reason: missing.reason + &note, ..missing }),
         }
     }
 
-    /// The image from the cache or from its registry.
-    fn of_registry(&self, image: &str, policy: Pull) -> Result<image_store::Image, Missing> {
+    /// Gets an image that `docker compose build` has left in Docker. No registry is asked, because
+    /// it may have an unrelated image with the same name.
+    fn take_compose_build(&self, image: &BuiltImage) -> PullResult {
+        match self.pull(&image.name(), Pull::Never) {
+            Err(failure) if failure.unasked => {
+                Err(Missing { reason: built::why_missing(image), unasked: false, ..failure })
+            }
+            result => result,
+        }
+    }
+
+    /// Asks Docker for the image. If Docker has it, it is copied into the cache.
+    fn look_up_in_docker(&self, image: &str) -> Result<Lookup, Missing> {
+        let Some(docker) = &self.docker else { return Ok(Lookup::Absent) };
+        self.store
+            .look_up(docker, image)
+            .map_err(|error| Missing { is_docker_error: true, ..missing(error) })
+    }
+
+    /// Opens an image that was just copied from Docker into the cache.
+    fn use_image_from_docker(&self, image: &str) -> PullResult {
+        // Open the image first: shrinking the cache does not remove an image that is in use.
+        let copied = self.cached(image).map_err(missing)?;
+        self.shrink_cache();
+        runnable_image(copied, String::new())
+    }
+
+    /// Gets the image from the cache or from its registry. A registry that is known to be down is
+    /// not asked again.
+    fn pull_from_registry(&self, image: &str, policy: Pull) -> Result<image_store::Image, Missing> {
         // A cached image does not wait for other pulls.
         if policy == Pull::IfNotPresent
             && let Ok(cached) = self.cached(image)
@@ -218,46 +252,29 @@ impl Source {
         }
 
         let registry = ImageRef::parse(image).registry;
-        let availability = Arc::clone(
-            self.availability
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .entry(registry)
-                .or_default(),
-        );
-        let availability = availability.lock().unwrap_or_else(PoisonError::into_inner);
-        let outage = if let Availability::Down(reason) = &*availability {
-            Some(reason.clone())
+        let availability = Arc::clone(lock(&self.availability).entry(registry).or_default());
+        let guard = lock(&availability);
+        let outage = match &*guard {
+            Availability::Down(reason) => Some(reason.clone()),
+            Availability::Unknown | Availability::Up => None,
+        };
+
+        // Other pulls need to wait only while the registry's availability is unknown.
+        let first_pull_guard = if matches!(*guard, Availability::Unknown) {
+            Some(guard)
         } else {
+            drop(guard);
             None
         };
-        let first = RefCell::new(
-            Some(availability).filter(|known| matches!(**known, Availability::Unknown)),
-        );
+
         let registries = Registries {
             offline: self.registries.offline || outage.is_some(),
             ..self.registries.clone()
         };
-
-        let came = Cell::new(false);
-        let pulled = self.store.image(image, policy, &registries, &|progress| {
-            if progress.stage == Stage::Download
-                && let Some(mut availability) = first.take()
-            {
-                *availability = Availability::Answers;
-            }
-            came.set(true);
-            (self.listener)(image, Some(progress));
-        });
-        if let Some(mut availability) = first.take().filter(|_| !registries.offline) {
-            *availability = outage_in(&pulled).map_or(Availability::Unknown, Availability::Down);
-        }
-        if came.get() {
-            (self.listener)(image, None);
-            self.make_room();
-        }
+        let pulled = self.download(image, policy, &registries, first_pull_guard);
 
         match (pulled, outage) {
+            // The outage is the real reason why only the cache was searched.
             (Err(error @ ImageError::NotCached { .. }), Some(reason)) if policy != Pull::Never => {
                 Err(Missing { reason, ..error.into() })
             }
@@ -265,8 +282,45 @@ impl Source {
         }
     }
 
-    fn make_room(&self) {
-        match self.store.shrink(self.limit) {
+    /// Asks the store for the image, and reports its progress to the listener.
+    ///
+    /// The first pull from a registry passes `first_pull_guard`. The lock is released when the
+    /// download begins or the pull ends, with the registry's availability stored in it.
+    fn download(
+        &self,
+        image: &str,
+        policy: Pull,
+        registries: &Registries,
+        first_pull_guard: Option<MutexGuard<'_, Availability>>,
+    ) -> Result<image_store::Image, ImageError> {
+        let first_pull_guard = RefCell::new(first_pull_guard);
+        let made_progress = Cell::new(false);
+
+        let pulled = self.store.image(image, policy, registries, &|progress| {
+            if progress.stage == Stage::Download
+                && let Some(mut availability) = first_pull_guard.take()
+            {
+                *availability = Availability::Up;
+            }
+            made_progress.set(true);
+            (self.listener)(image, Some(progress));
+        });
+
+        if let Some(mut availability) = first_pull_guard.take()
+            && !registries.offline
+        {
+            *availability = outage_in(&pulled).map_or(Availability::Unknown, Availability::Down);
+        }
+
+        if made_progress.get() {
+            (self.listener)(image, None);
+            self.shrink_cache();
+        }
+        pulled
+    }
+
+    fn shrink_cache(&self) {
+        match self.store.shrink(self.cache_limit) {
             Ok(removed) => tracing::debug!(?removed, "the cache has room again"),
             Err(error) => tracing::warn!(%error, "the cache of images may be too large"),
         }
@@ -275,44 +329,68 @@ impl Source {
     fn cached(&self, image: &str) -> Result<image_store::Image, ImageError> {
         self.store.image(image, Pull::Never, &self.registries, &|_| ())
     }
-
-    /// What came of the image; `None` where nobody asked for it yet.
-    pub(super) fn found(&self, image: &str) -> Option<Found> {
-        self.found.lock().unwrap_or_else(PoisonError::into_inner).get(image)?.get().cloned()
-    }
 }
 
-/// Why the whole registry counts as down after this pull. A broken connection says nothing about
-/// the next one.
+/// Locks a mutex, even if it is poisoned.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the reason if this pull shows that the whole registry is down.
 fn outage_in(pulled: &Result<image_store::Image, ImageError>) -> Option<String> {
     match pulled {
+        // A cached image is `unchecked` if the registry could not be asked for a newer one.
         Ok(image) => image.unchecked.clone(),
+        // A broken connection says nothing about the next one.
         Err(ImageError::Interrupted { .. }) => None,
         Err(error) => error.is_outage().then(|| error.to_string()),
     }
 }
 
-/// What is said of a Docker that cannot be reached, as the end of a sentence. A client without a
-/// daemon is usual, and gets no note.
+/// Returns the text to append to a message when Docker is unreachable. It is empty in the common
+/// case of a Docker client that is installed without a daemon.
 fn note_on_docker(message: &str, docker_host: Option<&str>) -> String {
     if message.to_lowercase().contains("permission denied") {
         return "; Docker was skipped: your user may not use it".to_owned();
     }
-    match docker_host.filter(|host| !host.is_empty()) {
-        // The address may hold a login.
-        Some(host) => format!(
-            "; Docker was skipped: it does not answer at {}",
-            host.rsplit('@').next().unwrap_or(host)
-        ),
-        None => String::new(),
+
+    match docker_host {
+        Some(host) if !host.is_empty() => {
+            let without_login = host.rsplit('@').next().unwrap_or(host);
+            format!("; Docker was skipped: it does not answer at {without_login}")
+        }
+        _ => String::new(),
     }
 }
 
-/// An unpacked image, which is the same one where its digest is.
+/// Converts a pulled image into the files and settings that its containers start with.
+fn runnable_image(pulled: image_store::Image, docker_note: String) -> PullResult {
+    let Config { entrypoint, command, mut environment, directory, user, .. } =
+        pulled.config.clone();
+    let account = account(&pulled.tree, &user).map_err(missing)?;
+
+    let has_path = environment.iter().any(|(name, _)| name == "PATH");
+    if !has_path {
+        environment.insert(0, ("PATH".to_owned(), PATH.to_owned()));
+    }
+
+    Ok(Image {
+        entrypoint,
+        command,
+        environment,
+        directory,
+        user: (account.uid, account.gid),
+        directories: pulled.directories.clone(),
+        unpacked: Some(Unpacked { image: Arc::new(pulled), note: docker_note }),
+        ..Image::default()
+    })
+}
+
+/// A pulled image whose files are unpacked in the cache. Two are equal if their digests are.
 #[derive(Clone, Debug)]
 pub struct Unpacked {
     image: Arc<image_store::Image>,
-    /// Why Docker was skipped, as the end of a sentence; usually empty.
+    /// Why Docker was skipped, as text to append to a message. Usually empty.
     note: String,
 }
 
@@ -325,97 +403,81 @@ impl PartialEq for Unpacked {
 impl Eq for Unpacked {}
 
 impl Unpacked {
-    /// Its files.
+    /// Returns the folder that holds the image's root file system.
     #[must_use]
     pub fn tree(&self) -> &Path {
         &self.image.tree
     }
 
-    /// How its maker configured it.
+    /// Returns the image's configuration: entry point, environment, user and so on.
     #[must_use]
     pub fn config(&self) -> &Config {
         &self.image.config
     }
 
-    /// The numbers of one of its users.
+    /// Looks up the uid and gid of a user of the image.
     ///
     /// # Errors
-    /// When it does not know them.
+    /// If the image does not know the user.
     pub fn account(&self, user: &str) -> Result<Account, AccountError> {
         account(&self.image.tree, user)
     }
 
-    /// What it is, to the byte, and whether its registry was asked for a newer one in vain.
+    /// Returns the image's name with its digest. The text also says if the image came from Docker,
+    /// or from the cache because the registry could not be asked for a newer one.
     #[must_use]
     pub fn origin(&self) -> String {
-        let unchecked = self
-            .image
-            .unchecked
-            .as_ref()
-            .map(|reason| format!(", from the cache: {reason}"))
-            .unwrap_or_default();
-        let saved = if self.image.is_saved { ", from Docker" } else { "" };
-        format!("{}@{}{saved}{unchecked}{}", self.image.reference, self.image.digest, self.note)
+        let from_docker = if self.image.is_saved { ", from Docker" } else { "" };
+        let from_cache = match &self.image.unchecked {
+            Some(reason) => format!(", from the cache: {reason}"),
+            None => String::new(),
+        };
+        format!(
+            "{}@{}{from_docker}{from_cache}{}",
+            self.image.reference, self.image.digest, self.note
+        )
     }
 }
 
 impl Image {
-    /// What runs one of our own init containers, which needs a shell and some tools. If the pulled
-    /// image lacks them, those of this machine run, and see `directory` as the image has it.
+    /// Returns an image that can run one of our own init containers, which need a shell and a few
+    /// tools.
+    ///
+    /// If this is a pulled image without those tools, the result uses the tools of this machine. It
+    /// keeps the image's user, and the mode and owner that `directory` has in the image.
     #[cfg_attr(
         not(target_os = "linux"),
         allow(dead_code, reason = "only targets on Linux need it")
     )]
     pub(in crate::targets) fn with_tools(self, directory: Option<&Path>) -> Self {
-        let Some(Unpacked { image, .. }) = &self.unpacked else { return self };
-        let path = self
+        let Some(Unpacked { image: pulled, .. }) = &self.unpacked else { return self };
+        let search_path = self
             .environment
             .iter()
             .rfind(|(name, _)| name == "PATH")
-            .map_or(PATH, |(_, path)| path.as_str());
-        let has = |tool: &str| {
-            path.split(':').any(|folder| image.attributes(&Path::new(folder).join(tool)).is_some())
-        };
-        if TOOLS.into_iter().all(has) {
+            .map_or(PATH, |(_, value)| value.as_str());
+        if INIT_TOOLS.iter().all(|tool| has_tool(pulled, search_path, tool)) {
             return self;
         }
 
-        let directory = directory.and_then(|path| Some((path.to_owned(), image.attributes(path)?)));
-        Self { directories: directory.into_iter().collect(), user: self.user, ..base() }
+        let mut directories = BTreeMap::new();
+        if let Some(directory) = directory
+            && let Some(attributes) = pulled.attributes(directory)
+        {
+            directories.insert(directory.to_owned(), attributes);
+        }
+        Self { directories, user: self.user, ..base() }
     }
 }
 
-pub(super) fn missing(error: impl Into<anyhow::Error>) -> Missing {
-    Missing {
-        reason: format!("{:#}", error.into()),
-        unasked: false,
-        is_docker_error: false,
-        may_be_own_build: false,
-    }
+fn has_tool(image: &image_store::Image, search_path: &str, tool: &str) -> bool {
+    search_path.split(':').any(|folder| image.attributes(&Path::new(folder).join(tool)).is_some())
 }
 
-/// What a container of the image begins with.
-fn begun(pulled: image_store::Image, note: String) -> Found {
-    let Config { entrypoint, command, environment, directory, user, .. } = pulled.config.clone();
-    let account = account(&pulled.tree, &user).map_err(missing)?;
-    let path = (!environment.iter().any(|(name, _)| name == "PATH"))
-        .then(|| ("PATH".to_owned(), PATH.to_owned()));
-    Ok(Image {
-        entrypoint,
-        command,
-        environment: path.into_iter().chain(environment).collect(),
-        directory,
-        user: (account.uid, account.gid),
-        directories: pulled.directories.clone(),
-        unpacked: Some(Unpacked { image: Arc::new(pulled), note }),
-        ..Image::default()
-    })
-}
-
-/// Removes what interrupted pulls left in the cache, unless an image comes now.
+/// Removes the files that interrupted pulls left in the cache, unless a pull is in progress.
 ///
 /// # Errors
-/// The cache cannot be read.
+/// If the cache cannot be read.
 pub fn remove_leftovers() -> io::Result<()> {
     match cache() {
         Ok(cache) if cache.exists() => Store::open(&cache)?.remove_leftovers(),
@@ -423,17 +485,26 @@ pub fn remove_leftovers() -> io::Result<()> {
     }
 }
 
-/// Where images are kept from one run to the next: `$XDG_CACHE_HOME/redis-conformance/images`.
+/// Returns the folder that keeps images between runs: `$XDG_CACHE_HOME/redis-conformance/images`.
 ///
 /// # Errors
-/// Where the environment has no such folder.
+/// If neither `XDG_CACHE_HOME` nor `HOME` is set.
 pub fn cache() -> io::Result<PathBuf> {
-    let folder = |name| env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
-    let cache = folder("XDG_CACHE_HOME").or_else(|| Some(folder("HOME")?.join(".cache")));
-    let cache = cache.ok_or_else(|| {
-        io::Error::other("neither XDG_CACHE_HOME nor HOME says where images may be kept")
-    })?;
-    Ok(cache.join("redis-conformance/images"))
+    let cache_home = if let Some(folder) = path_from_env("XDG_CACHE_HOME") {
+        folder
+    } else if let Some(home) = path_from_env("HOME") {
+        home.join(".cache")
+    } else {
+        return Err(io::Error::other(
+            "neither XDG_CACHE_HOME nor HOME says where images may be kept",
+        ));
+    };
+    Ok(cache_home.join("redis-conformance/images"))
+}
+
+/// `None` if the variable is unset or empty.
+fn path_from_env(variable: &str) -> Option<PathBuf> {
+    env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
 #[cfg(test)]

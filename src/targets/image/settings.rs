@@ -1,5 +1,5 @@
-//! Fits the stand-in for Redis to the settings of the manifests: finds the version that they need,
-//! and turns off what its build lacks.
+//! Adapts the Redis stand-in to the settings in the manifests: finds the Redis version that they
+//! need, and turns off a setting that this machine's build lacks.
 
 use super::Programs;
 use crate::{
@@ -9,21 +9,25 @@ use crate::{
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::LazyLock};
 
-/// The official images have it. A build with the allocator of its distribution refuses it.
+/// The official images support this setting. A Redis that was built with its distribution's
+/// allocator refuses it.
 const DEFRAG: &str = "activedefrag";
 
+const SPACES_AND_QUOTES: [char; 4] = [' ', '\t', '"', '\''];
+
 impl Programs {
-    /// From here on, a stand-in also has the settings that this object names, if its image and a
-    /// Redis of this machine have them.
+    /// Makes future stand-ins support the settings that this object names, provided that both the
+    /// real image and an installed Redis support them.
     ///
-    /// The choice holds for all containers of an image: a replica cannot load the snapshot of a
-    /// later version.
+    /// The choice holds for all containers of an image, because a replica cannot load the snapshot
+    /// of a later version.
     pub(in crate::targets) fn require_settings_of(&mut self, object: &Value) {
         self.needed_version = self.needed_version.max(needed_version(object));
     }
 
-    /// Turns off `activedefrag` in an object if the stand-in for one of these images would exit on
-    /// it.
+    /// Turns off `activedefrag` in an object if the stand-in for one of the images would refuse it.
+    ///
+    /// Returns the assumption to report, or `None` if the object is unchanged.
     pub(in crate::targets) fn leave_out_settings(
         &self,
         images: impl FnOnce() -> Vec<String>,
@@ -37,6 +41,7 @@ impl Programs {
 
         let image = images().into_iter().find(|image| self.lacks_defrag(image))?;
         *object = changed;
+
         let text = format!(
             "`{DEFRAG}` was turned off, because the stand-in for {image} lacks it; run with \
              access to the registry"
@@ -45,32 +50,44 @@ impl Programs {
     }
 
     fn lacks_defrag(&self, image: &str) -> bool {
-        let is_stand_in = self.image(image).is_ok_and(|found| found.unpacked.is_none());
-        is_stand_in
-            && matches!(self.redis_for(&ImageRef::parse(image)), Some(Ok(redis)) if redis.refuses(DEFRAG, "yes"))
+        let is_stand_in = self.image(image).is_ok_and(|resolved| resolved.unpacked.is_none());
+        if !is_stand_in {
+            return false;
+        }
+
+        let Some(Ok(redis)) = self.redis_for(&ImageRef::parse(image)) else { return false };
+        redis.refuses(DEFRAG, "yes")
     }
 }
 
-/// The first version of Redis that has all settings which the texts of an object name outside
-/// comments.
+/// Returns the first Redis version that has all settings that the object's strings name outside
+/// comments. `None` if they name no setting that came after Redis 7.0.
 fn needed_version(object: &Value) -> Option<(u32, u32)> {
-    static LATER: LazyLock<BTreeMap<&str, (u32, u32)>> =
-        LazyLock::new(|| ImageRef::later_settings().collect());
-
     let mut texts = Vec::new();
     every_text(object, &mut texts);
-    let lines = texts
+
+    texts
         .iter()
         .flat_map(|text| text.lines())
-        .filter(|line| !line.trim_start().starts_with('#'));
-    let words = lines.flat_map(|line| line.split([' ', '\t', '"', '\'']));
-    // A single word such as `lookahead` may be anything.
-    words
-        .filter(|word| word.contains('-'))
-        .filter_map(|word| LATER.get(word.trim_start_matches('-')).copied())
+        .filter(|line| !is_comment(line))
+        .flat_map(|line| line.split(SPACES_AND_QUOTES))
+        .filter_map(version_that_introduced)
         .max()
 }
 
+/// Returns the version that introduced a setting, which may be written as an option (`--name`).
+fn version_that_introduced(word: &str) -> Option<(u32, u32)> {
+    static VERSION_BY_SETTING: LazyLock<BTreeMap<&str, (u32, u32)>> =
+        LazyLock::new(|| ImageRef::later_settings().collect());
+
+    // A word without a hyphen, such as `lookahead`, need not be a setting at all.
+    if !word.contains('-') {
+        return None;
+    }
+    VERSION_BY_SETTING.get(word.trim_start_matches('-')).copied()
+}
+
+/// Changes `activedefrag yes` to `no` in all strings and argument lists within `value`.
 fn turn_off_defrag(value: &mut Value) {
     match value {
         Value::String(text) if text.contains(DEFRAG) => {
@@ -86,17 +103,28 @@ fn turn_off_defrag(value: &mut Value) {
                 turn_off_defrag(item);
             }
         }
-        Value::Object(fields) => fields.values_mut().for_each(turn_off_defrag),
+        Value::Object(fields) => {
+            for field in fields.values_mut() {
+                turn_off_defrag(field);
+            }
+        }
         _ => {}
     }
 }
 
-/// A line of a config file, a script or a command.
+/// Turns off `activedefrag` in one line of a config file, a script or a command.
 fn line_without_defrag(line: &str) -> String {
     let Some((before, after)) = line.split_once(DEFRAG) else { return line.to_owned() };
-    let is_on = after.trim_start_matches([' ', '\t', '"', '\'']).starts_with("yes")
-        && !before.trim_start().starts_with('#');
-    if is_on { [before, DEFRAG, &after.replacen("yes", "no", 1)].concat() } else { line.to_owned() }
+    let is_enabled = after.trim_start_matches(SPACES_AND_QUOTES).starts_with("yes");
+    if !is_enabled || is_comment(before) {
+        return line.to_owned();
+    }
+
+    [before, DEFRAG, &after.replacen("yes", "no", 1)].concat()
+}
+
+fn is_comment(line: &str) -> bool {
+    line.trim_start().starts_with('#')
 }
 
 #[cfg(test)]

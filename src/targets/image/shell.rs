@@ -1,7 +1,10 @@
-//! Images that are used for their shell: the shell of this machine runs in their place, and a
-//! busybox where the image is made of one.
+//! Stand-ins for images that are used only for their shell, such as `debian` or `busybox`.
+//!
+//! This machine's shell runs instead, with this machine's BusyBox if the image is based on BusyBox.
+//! That BusyBox lacks some options that the images have, so this module also finds the affected
+//! tools and hides them, which lets the machine's full versions run.
 
-use super::{Image, base, reference::repository};
+use super::{Image, archive, base, reference::repository};
 use crate::manifest::{
     Container, ImageRef, Index,
     roles::{Command, Script},
@@ -15,9 +18,8 @@ use std::{
     sync::{Mutex, OnceLock, PoisonError},
 };
 
-/// Images with nothing but a shell and its tools, by the end of their repository; those of the
-/// second part are made of a busybox.
-const DISTRIBUTIONS: [&str; 9] = [
+/// Images that contain only a shell and its tools, by the last part of their repository.
+const DISTRIBUTION_IMAGES: [&str; 9] = [
     "bash",
     "debian",
     "ubuntu",
@@ -28,9 +30,12 @@ const DISTRIBUTIONS: [&str; 9] = [
     "rockylinux",
     "ubi-minimal",
 ];
-const SMALL: [&str; 2] = ["alpine", "busybox"];
-/// The images have these options, and Debian's build of BusyBox leaves them out. Each is a long
-/// option, or the letters of short ones.
+
+/// Images whose shell and tools are BusyBox.
+const BUSYBOX_IMAGES: [&str; 2] = ["alpine", "busybox"];
+
+/// Tools with options that the images have and Debian's build of BusyBox lacks. The second item is
+/// either one whole option with its dashes, or the letters of several short options.
 const MISSING_OPTIONS: [(&str, &str); 7] = [
     ("cp", "--preserve"),
     ("find", "-delete"),
@@ -41,51 +46,55 @@ const MISSING_OPTIONS: [(&str, &str); 7] = [
     ("wget", "T"),
 ];
 
-/// Whether an image is only a shell with its tools.
+/// Whether the image contains only a shell and its tools.
 pub(crate) fn is_shell(image: &ImageRef) -> bool {
-    let name = repository(image).rsplit('/').next().unwrap_or_default();
-    DISTRIBUTIONS.contains(&name) || SMALL.contains(&name)
+    DISTRIBUTION_IMAGES.contains(&short_name(image)) || is_busybox(image)
 }
 
 pub(crate) fn is_busybox(image: &ImageRef) -> bool {
-    SMALL.contains(&repository(image).rsplit('/').next().unwrap_or_default())
+    BUSYBOX_IMAGES.contains(&short_name(image))
 }
 
-/// What runs in its place. A tool that this machine lacks is missing, although the image has it.
+/// Returns the last part of the repository: `os-shell` for `bitnami/os-shell`.
+fn short_name(image: &ImageRef) -> &str {
+    repository(image).rsplit('/').next().unwrap_or_default()
+}
+
+/// Builds the stand-in. It lacks any tool that this machine lacks, even if the real image has it.
 pub(super) fn shell(image: &ImageRef) -> Image {
     let programs = if is_busybox(image) { applets().clone() } else { BTreeMap::new() };
     Image { programs, command: vec!["sh".into()], ..base() }
 }
 
-/// The tools of BusyBox that would not work for the commands of a container. Those of this machine
-/// run in their place.
+/// Returns the BusyBox tools that would not work for the container's commands. This machine's
+/// versions run instead.
 pub(crate) fn replaced_tools(set: &Index<'_>, container: &Container<'_>) -> Vec<&'static str> {
     incomplete_tools(&Script::possible_commands(set, container))
 }
 
-/// It also searches arguments and input, which `trap`, `xargs` or a shell may run. One match too
-/// many only gives a record.
+/// Returns the tools that the commands use in a way that this machine's BusyBox does not support.
+///
+/// Also searches arguments and standard input, because `trap`, `xargs` or a shell may run them. A
+/// false match only adds a needless assumption to the report.
 fn incomplete_tools(commands: &[Command]) -> Vec<&'static str> {
-    let text = commands
-        .iter()
-        .flat_map(Command::lines)
-        .collect::<Vec<_>>()
-        .join("\n")
-        .replace("\\\n", " ");
+    let lines: Vec<_> = commands.iter().flat_map(Command::lines).collect();
+    let script = lines.join("\n").replace("\\\n", " ");
     let mut tools = Vec::new();
 
-    // Only Alpine's C library knows `\d`. The stand-in has a `grep` for that.
-    if text.contains("grep") && text.contains(r"\d") {
+    // Only Alpine's C library understands `\d`. The stand-in has a `grep` wrapper for that.
+    if script.contains("grep") && script.contains(r"\d") {
         tools.extend(["egrep", "grep"]);
     }
+
     for (tool, option) in MISSING_OPTIONS {
-        if text.split(['\n', ';', '|', '&']).any(|command| has_option(command, tool, option)) {
+        if script.split(['\n', ';', '|', '&']).any(|command| has_option(command, tool, option)) {
             tools.push(tool);
         }
     }
     tools
 }
 
+/// Whether the option appears after the tool's name in the command.
 fn has_option(command: &str, tool: &str, option: &str) -> bool {
     command
         .split([' ', '\t', '"', '\'', '=', '(', '/'])
@@ -93,57 +102,70 @@ fn has_option(command: &str, tool: &str, option: &str) -> bool {
         .any(|word| is_option(word, option))
 }
 
+/// Whether the word sets `option`, which has one of the two forms of [`MISSING_OPTIONS`].
 fn is_option(word: &str, option: &str) -> bool {
-    match word.strip_prefix('-') {
-        _ if option.starts_with('-') => word.starts_with(option),
-        Some(letters) => {
-            !letters.starts_with('-') && letters.contains(|letter| option.contains(letter))
-        }
-        None => false,
+    if option.starts_with('-') {
+        return word.starts_with(option);
     }
+
+    let Some(letters) = word.strip_prefix('-') else { return false };
+    !letters.starts_with('-') && letters.contains(|letter| option.contains(letter))
 }
 
 /// Writes a copy of BusyBox below `folder` that does not know these tools, and returns its path.
 ///
-/// The shell of a static BusyBox runs its own tools whatever PATH says, and has no option against
-/// that.
+/// The shell of a static BusyBox prefers its built-in tools to those in `PATH`, and no option turns
+/// that off.
 pub(crate) fn busybox_without(
     busybox: &Path,
     tools: &[&str],
     folder: &Path,
 ) -> io::Result<PathBuf> {
     // The containers of a pod start at the same time.
-    static WRITING: Mutex<()> = Mutex::new(());
+    static WRITE_LOCK: Mutex<()> = Mutex::new(());
 
     let folder = folder.join(format!("without-{}", tools.join("-")));
     let copy = folder.join("busybox");
 
-    let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
-    if !copy.exists() {
-        let mut program = fs::read(busybox)?;
-        let names: Vec<&str> = applets().keys().map(String::as_str).collect();
-        rename_applets(&mut program, &names, tools)?;
-        fs::create_dir_all(&folder)?;
-        let unfinished = copy.with_extension("new");
-        fs::write(&unfinished, program)?;
-        fs::set_permissions(&unfinished, Permissions::from_mode(0o755))?;
-        fs::rename(unfinished, &copy)?;
+    let _guard = WRITE_LOCK.lock().unwrap_or_else(PoisonError::into_inner);
+    if copy.exists() {
+        return Ok(copy);
     }
+
+    let mut program = fs::read(busybox)?;
+    let applet_names: Vec<&str> = applets().keys().map(String::as_str).collect();
+    rename_applets(&mut program, &applet_names, tools)?;
+
+    fs::create_dir_all(&folder)?;
+    let unfinished = copy.with_extension("new");
+    fs::write(&unfinished, program)?;
+    fs::set_permissions(&unfinished, Permissions::from_mode(0o755))?;
+    fs::rename(unfinished, &copy)?;
     Ok(copy)
 }
 
-/// Changes the last letter of each tool in the program's table of `names`. BusyBox searches the
-/// table in order, so it stays sorted.
-fn rename_applets(program: &mut [u8], names: &[&str], tools: &[&str]) -> io::Result<()> {
-    for row in names.windows(3).filter(|row| tools.contains(&row[1])) {
-        let entries = row.join("\0");
-        let Some(start) =
-            program.windows(entries.len()).position(|bytes| bytes == entries.as_bytes())
-        else {
-            return Err(io::Error::other(format!("its table of tools has no {}", row[1])));
+/// Hides `tools` in a BusyBox binary by changing the last letter of their names.
+///
+/// The binary has a sorted table of all `applet_names`, separated by NUL bytes. BusyBox relies on
+/// the order when it searches the table, so the new names keep it.
+fn rename_applets(program: &mut [u8], applet_names: &[&str], tools: &[&str]) -> io::Result<()> {
+    for neighbours in applet_names.windows(3) {
+        let &[previous, tool, next] = neighbours else { continue };
+        if !tools.contains(&tool) {
+            continue;
+        }
+
+        // The name alone may also occur outside the table, so search for it with its neighbours.
+        let needle = neighbours.join("\0");
+        let position = program.windows(needle.len()).position(|bytes| bytes == needle.as_bytes());
+        let Some(start) = position else {
+            return Err(io::Error::other(format!("its table of tools has no {tool}")));
         };
-        let last_letter = &mut program[start + row[0].len() + row[1].len()];
-        if row[2].starts_with(row[1]) {
+
+        let tool_start = start + previous.len() + 1;
+        let last_letter = &mut program[tool_start + tool.len() - 1];
+        if next.starts_with(tool) {
+            // `find` becomes `finc`, because `fine` would sort after `findfs`.
             *last_letter -= 1;
         } else {
             *last_letter += 1;
@@ -152,24 +174,32 @@ fn rename_applets(program: &mut [u8], names: &[&str], tools: &[&str]) -> io::Res
     Ok(())
 }
 
+/// Whether the tool is in one of this machine's system folders.
 pub(crate) fn is_on_machine(tool: &str) -> bool {
     ["/usr/bin", "/bin", "/usr/sbin", "/sbin"]
         .iter()
         .any(|folder| Path::new(folder).join(tool).is_file())
 }
 
-/// The tools that the busybox of this machine plays; none where there is no busybox.
+/// Returns a map from each tool of this machine's BusyBox to the path of that BusyBox. The map is
+/// empty if there is no usable BusyBox.
 pub(crate) fn applets() -> &'static BTreeMap<String, PathBuf> {
     static APPLETS: OnceLock<BTreeMap<String, PathBuf>> = OnceLock::new();
-    APPLETS.get_or_init(|| {
-        let Ok(busybox) = which::which("busybox") else { return BTreeMap::new() };
-        let names = super::archive::tools::applets(&busybox).unwrap_or_else(|error| {
-            tracing::debug!(%error, "a busybox that is not used");
-            Vec::new()
-        });
-        let name = |path: &Path| Some(path.file_name()?.to_str()?.to_owned());
-        names.iter().filter_map(|path| Some((name(path)?, busybox.clone()))).collect()
-    })
+    APPLETS.get_or_init(find_applets)
+}
+
+fn find_applets() -> BTreeMap<String, PathBuf> {
+    let Ok(busybox) = which::which("busybox") else { return BTreeMap::new() };
+    let paths = archive::tools::applets(&busybox).unwrap_or_else(|error| {
+        tracing::debug!(%error, "a busybox that is not used");
+        Vec::new()
+    });
+
+    paths
+        .iter()
+        .filter_map(|path| path.file_name()?.to_str())
+        .map(|name| (name.to_owned(), busybox.clone()))
+        .collect()
 }
 
 #[cfg(test)]

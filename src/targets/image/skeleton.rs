@@ -1,8 +1,8 @@
-//! What every image has, whatever its programs: directories, users, and where names are looked up.
+//! The directories and files that every stand-in image has, whatever its programs are.
 
 use std::path::{Component, Path, PathBuf};
 
-/// Directories with their modes; `/var/run` is a link to `/run`.
+/// The standard directories and their modes. `/var/run` is not listed: it is a link to `/run`.
 pub(in crate::targets) const DIRECTORIES: [(&str, u32); 17] = [
     ("dev", 0o755),
     ("proc", 0o555),
@@ -23,7 +23,7 @@ pub(in crate::targets) const DIRECTORIES: [(&str, u32); 17] = [
     ("var/tmp", 0o1777),
 ];
 
-/// Files that an image has unless it brings its own, by their names in `/etc`.
+/// The default files in `/etc`, as name and content. An image may replace them with its own.
 pub(in crate::targets) const ETC: [(&str, &str); 3] = [
     (
         "passwd",
@@ -38,8 +38,8 @@ pub(in crate::targets) const ETC: [(&str, &str); 3] = [
     ),
 ];
 
-/// A path of an image as seen from its root, without `.` and `..`, so that it stays below wherever
-/// the image is put.
+/// Makes a path in an image relative to the image's root, and resolves `.` and `..`. The result
+/// cannot escape from the folder that it is joined to.
 pub(in crate::targets) fn below_root(path: &Path) -> PathBuf {
     let mut clean = PathBuf::new();
     for component in path.components() {

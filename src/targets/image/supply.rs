@@ -1,5 +1,7 @@
-//! Gets images for the targets that run in Docker. Docker pulls them; where the config file says
-//! otherwise, or Docker fails, we do.
+//! Gets images for the targets that run in Docker: `--target docker`, kind and k3d.
+//!
+//! Docker normally pulls them. This program downloads an image itself if the config file sets a
+//! mirror or offline mode, or if Docker's pull fails.
 
 use super::{
     cache, is_without_registries,
@@ -14,43 +16,40 @@ use anyhow::{Context as _, anyhow, ensure};
 use std::{process::Stdio, sync::Arc, thread};
 use tokio::{process::Command, sync::oneshot};
 
-/// How Docker says that a registry has answered, and gives no such image.
+/// Parts of Docker's error messages that mean that the registry answered and refused the image.
 const REFUSALS: [&str; 4] = ["manifest unknown", "not found", "denied", "no matching manifest"];
 
-/// The sources of the images that Docker lacks.
+/// Gets the images that Docker lacks.
 pub(crate) struct Supplier {
     registries: Registries,
+    /// The image cache. Without it, only Docker can pull.
     store: Option<Store>,
     listener: Arc<Listener>,
 }
 
 impl Supplier {
-    /// It also uses the cache, which it first brings down to `limit` bytes.
+    /// Creates a supplier that also uses the image cache. The cache is first shrunk to `limit`
+    /// bytes.
     pub(crate) fn new(registries: Registries, limit: u64, listener: Listener) -> Self {
-        let store = match (!is_without_registries()).then(|| open_cache(limit)) {
-            Some(Ok(store)) => Some(store),
-            Some(Err(error)) => {
-                tracing::warn!(%error, "the cache of images cannot be used");
-                None
-            }
-            None => None,
-        };
-        Self { registries, store, listener: Arc::new(listener) }
+        Self { registries, store: cache_if_usable(limit), listener: Arc::new(listener) }
     }
 
-    /// Whether the config file forbids to ask the image's own registry. Docker does not know that.
+    /// Whether the config file forbids asking the image's own registry. Docker does not know about
+    /// that setting.
     pub(crate) fn is_redirected(&self, image: &str) -> bool {
         self.registries.offline
             || self.registries.mirrors.contains_key(&ImageRef::parse(image).registry)
     }
 
-    /// Shows that Docker pulls an image, until the result is dropped.
+    /// Reports to the listener that Docker is pulling an image, until the returned guard is
+    /// dropped.
     pub(crate) fn announce<'a>(&'a self, image: &'a str) -> Announced<'a> {
         (self.listener)(image, Some(Progress { stage: Stage::Download, done: 0, total: 0 }));
         Announced { listener: &self.listener, image }
     }
 
-    /// Gets an image that Docker lacks. `None` means that Docker has pulled it.
+    /// Gets an image that Docker lacks. Returns the image if it is in our cache, or `None` if
+    /// Docker has pulled it.
     async fn pull(&self, image: &str) -> Result<Option<Downloaded>, Missing> {
         if let Ok(cached) = self.download(image, Pull::Never).await {
             return Ok(Some(cached));
@@ -60,46 +59,48 @@ impl Supplier {
         }
 
         let announced = self.announce(image);
-        let Err(of_docker) = docker(&["pull", "--quiet", "--", image]).await else {
+        let Err(docker_error) = run_docker(&["pull", "--quiet", "--", image]).await else {
             return Ok(None);
         };
         drop(announced);
         if self.store.is_none() {
-            return Err(missing(of_docker));
+            return Err(missing(docker_error));
         }
 
         // Docker may lack a CA certificate or a proxy that we have.
-        let was_refused = REFUSALS.iter().any(|words| of_docker.to_string().contains(words));
+        let docker_message = docker_error.to_string();
+        let was_refused = REFUSALS.iter().any(|refusal| docker_message.contains(refusal));
         match self.download(image, Pull::IfNotPresent).await {
             // Docker has reached the registry, so no stand-in may run.
-            Err(ours) if ours.unasked && was_refused => Err(missing(of_docker)),
+            Err(failure) if failure.unasked && was_refused => Err(missing(docker_error)),
             downloaded => downloaded.map(Some),
         }
     }
 
+    /// Gets an image into our cache, without Docker.
     async fn download(&self, image: &str, policy: Pull) -> Result<Downloaded, Missing> {
         let Some(store) = self.store.clone() else {
-            return Err(ImageError::NotCached {
-                reference: image.to_owned(),
-                reason: "no registry may be asked",
-            }
-            .into());
+            let reason = "no registry may be asked";
+            return Err(ImageError::NotCached { reference: image.to_owned(), reason }.into());
         };
+
         let image = image.to_owned();
         let registries = self.registries.clone();
         let listener = Arc::clone(&self.listener);
-        let downloaded = on_thread(move || {
+        let task = on_thread(move || {
             let downloaded = store.download(&image, policy, &registries, &|progress| {
                 listener(&image, Some(progress));
             });
             listener(&image, None);
             downloaded
         });
-        Ok(downloaded.await.map_err(missing)??)
+
+        let downloaded = task.await.map_err(missing)?;
+        downloaded.map_err(Missing::from)
     }
 }
 
-/// An image that is shown as being pulled.
+/// A guard that reports the end of a pull to the listener when it is dropped.
 pub(crate) struct Announced<'a> {
     listener: &'a Listener,
     image: &'a str,
@@ -111,13 +112,32 @@ impl Drop for Announced<'_> {
     }
 }
 
+/// Opens the image cache; `None` if registries are turned off or the cache is unusable.
+fn cache_if_usable(limit: u64) -> Option<Store> {
+    if is_without_registries() {
+        return None;
+    }
+
+    match open_cache(limit) {
+        Ok(store) => Some(store),
+        Err(error) => {
+            tracing::warn!(%error, "the cache of images cannot be used");
+            None
+        }
+    }
+}
+
 fn open_cache(limit: u64) -> std::io::Result<Store> {
     let store = Store::open(&cache()?)?;
     store.shrink(limit)?;
     Ok(store)
 }
 
-/// Runs blocking work that an interrupted run does not wait for.
+fn has_digest(image: &str) -> bool {
+    ImageRef::parse(image).digest.is_some()
+}
+
+/// Runs blocking work on a detached thread, so that an interrupted run does not wait for it.
 async fn on_thread<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> anyhow::Result<T> {
@@ -127,11 +147,12 @@ async fn on_thread<T: Send + 'static>(
 }
 
 /// Runs Docker's client without a time limit: a slow link may take hours.
-async fn docker(arguments: &[&str]) -> anyhow::Result<()> {
-    let mut command =
-        Command::new(find_program("docker").context("the command docker is not installed")?);
+async fn run_docker(arguments: &[&str]) -> anyhow::Result<()> {
+    let program = find_program("docker").context("the command docker is not installed")?;
+    let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     let output = command.output().await.context("the command docker cannot be started")?;
+
     let message = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "docker {} fails: {}", arguments[0], message.trim());
     Ok(())
@@ -140,7 +161,7 @@ async fn docker(arguments: &[&str]) -> anyhow::Result<()> {
 /// For kind and k3d, whose nodes get their images from Docker.
 #[cfg(feature = "kube")]
 impl Supplier {
-    /// Only Docker pulls.
+    /// Creates a supplier without a cache or registry settings, so only Docker pulls.
     pub(in crate::targets) fn without_settings() -> Self {
         Self {
             registries: Registries::default(),
@@ -153,120 +174,126 @@ impl Supplier {
         self.registries.offline
     }
 
-    /// Why an image with a digest cannot be had: an archive cannot carry that name, so only its own
-    /// registry has it.
+    /// Returns an error message if the image has a digest and its registry may not be asked. An
+    /// archive cannot carry a name with a digest, so only that registry can provide the image.
     pub(in crate::targets) fn refusal_of_digest(&self, image: &str) -> Option<String> {
-        let is_refused = ImageRef::parse(image).digest.is_some() && self.is_redirected(image);
-        is_refused.then(|| {
-            format!(
-                "a cluster gets {image} only from its own registry, which `registries` in the \
-                 config file forbids; name it by its tag"
-            )
-        })
+        if !has_digest(image) || !self.is_redirected(image) {
+            return None;
+        }
+
+        Some(format!(
+            "a cluster gets {image} only from its own registry, which `registries` in the config \
+             file forbids; name it by its tag"
+        ))
     }
 
-    /// Gives Docker an image that it lacks. The error is the reason why not.
+    /// Gets an image that Docker lacks, and stores it in Docker. The error says why that failed.
     pub(in crate::targets) async fn give_to_docker(&self, image: &str) -> Result<(), String> {
-        // A registry may have a stranger's image of that name, so none is asked.
+        // No registry is asked, because it may have an unrelated image with the same name.
         if let Some(built) = crate::manifest::compose::BuiltImage::of(image) {
             return Err(super::built::not_in_docker(&built));
         }
         if let Some(refusal) = self.refusal_of_digest(image) {
             return Err(refusal);
         }
-        let given = if ImageRef::parse(image).digest.is_some() {
+
+        if has_digest(image) {
             let _announced = self.announce(image);
-            docker(&["pull", "--quiet", "--", image]).await
-        } else if let Some(downloaded) = self.pull(image).await.map_err(|missing| missing.reason)? {
-            load(downloaded).await
-        } else {
-            Ok(())
-        };
-        given.map_err(|error| format!("{error:#}"))
+            let pulled = run_docker(&["pull", "--quiet", "--", image]).await;
+            return pulled.map_err(|error| format!("{error:#}"));
+        }
+
+        match self.pull(image).await {
+            Ok(Some(downloaded)) => {
+                load_into_docker(downloaded).await.map_err(|error| format!("{error:#}"))
+            }
+            Ok(None) => Ok(()),
+            Err(failure) => Err(failure.reason),
+        }
     }
 }
 
 #[cfg(feature = "kube")]
-async fn load(image: Downloaded) -> anyhow::Result<()> {
+async fn load_into_docker(image: Downloaded) -> anyhow::Result<()> {
     let archive = tempfile::NamedTempFile::new()?;
     let file = archive.reopen()?;
     on_thread(move || image.save(file))
         .await?
         .context("the image cannot be written to an archive")?;
-    docker(&["load", "--quiet", "--input", &archive.path().to_string_lossy()]).await
+
+    run_docker(&["load", "--quiet", "--input", &archive.path().to_string_lossy()]).await
 }
 
-/// What the container of `--target docker` gets.
+/// The images that the host has prepared for the container of `--target docker`.
 #[cfg(feature = "docker")]
 #[derive(Default)]
 pub(crate) struct Delivery {
-    /// The images that come from Docker, if it has them.
+    /// The images to export from Docker, if it has them.
     pub(crate) of_docker: Vec<String>,
-    /// The files of those that come from the cache.
+    /// The files of the images that come from the cache.
     pub(crate) files: Vec<std::path::PathBuf>,
-    /// Tells the command where they are, and why others are missing.
+    /// Environment variables that tell the command in the container where the images are, and why
+    /// others are missing.
     pub(crate) environment: Vec<(String, String)>,
 }
 
 #[cfg(feature = "docker")]
 impl Supplier {
-    /// Gets these images side by side. Here they have the user's logins, CA certificates and cache,
-    /// which the container lacks.
+    /// Gets these images concurrently. This happens on the host, because the container lacks the
+    /// user's logins, CA certificates and cache.
     pub(crate) async fn deliver(&self, images: Vec<(String, Pull)>) -> anyhow::Result<Delivery> {
-        let found = futures::future::join_all(
-            images.iter().map(|(image, policy)| self.find(image, *policy)),
-        )
-        .await;
+        let searches = images.iter().map(|(image, policy)| self.find(image, *policy));
+        let results = futures::future::join_all(searches).await;
 
         let mut delivery = Delivery::default();
         let mut supplied = super::registry::Supplied::new();
-        for ((image, _), found) in images.into_iter().zip(found) {
-            match &found {
+        for ((image, _), result) in images.into_iter().zip(results) {
+            match &result {
                 Ok(Some(downloaded)) => delivery.files.extend(downloaded.files()),
                 Ok(None) => delivery.of_docker.push(image.clone()),
                 Err(_) => {}
             }
-            supplied.insert(image, found.err());
+            supplied.insert(image, result.err());
         }
 
-        delivery
-            .environment
-            .push((super::registry::SUPPLIED.to_owned(), serde_json::to_string(&supplied)?));
+        let supplied_json = serde_json::to_string(&supplied)?;
+        delivery.environment.push((super::registry::SUPPLIED.to_owned(), supplied_json));
+
         if !delivery.files.is_empty() {
+            // The cache is `$XDG_CACHE_HOME/redis-conformance/images`.
             let cache = std::path::absolute(cache()?)?;
-            delivery.environment.extend(
-                cache
-                    .ancestors()
-                    .nth(2)
-                    .map(|home| ("XDG_CACHE_HOME".to_owned(), home.display().to_string())),
-            );
+            if let Some(cache_home) = cache.ancestors().nth(2) {
+                let cache_home = cache_home.display().to_string();
+                delivery.environment.push(("XDG_CACHE_HOME".to_owned(), cache_home));
+            }
         }
         Ok(delivery)
     }
 
-    /// Tries the sources in the order of a run on this machine. `None` means that the image comes
-    /// from Docker.
+    /// Tries the sources in the same order as a local run. Returns the image if it is in our cache,
+    /// or `None` if it comes from Docker.
     async fn find(&self, image: &str, policy: Pull) -> Result<Option<Downloaded>, Missing> {
-        // What Docker saves by its digest has no name.
-        if ImageRef::parse(image).digest.is_some() {
+        // An image that Docker saves by its digest has no name.
+        if has_digest(image) {
             return self.download(image, policy).await.map(Some);
         }
 
         // Docker is not asked for a newer image: that could replace the user's build.
-        let newest =
-            if policy == Pull::Always { self.download(image, policy).await.ok() } else { None };
-        if let Some(newest) = newest.filter(|newest| !newest.is_saved()) {
+        if policy == Pull::Always
+            && let Ok(newest) = self.download(image, policy).await
+            && !newest.is_saved()
+        {
             return Ok(Some(newest));
         }
 
         let name = image.to_owned();
         let client = find_program("docker").map(crate::targets::image_store::Docker::by);
-        if on_thread(move || client.is_none_or(|client| client.may_have(&name)))
-            .await
-            .map_err(missing)?
-        {
+        let lookup = on_thread(move || client.is_none_or(|client| client.may_have(&name)));
+        let docker_may_have_it = lookup.await.map_err(missing)?;
+        if docker_may_have_it {
             return Ok(None);
         }
+
         if policy == Pull::Never {
             self.download(image, policy).await.map(Some)
         } else {

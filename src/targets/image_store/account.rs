@@ -1,5 +1,6 @@
-//! Who a container runs as: `USER` of an image, or a pod's, looked up in the image's own files as
-//! containerd does it. It changes no identity.
+//! Resolves the user of a container (the image's `USER`, or the pod's) to numeric ids. Like
+//! containerd, it looks names up in the image's own `/etc/passwd` and `/etc/group`. It does not
+//! change the identity of any process.
 
 use super::tree::open_beneath;
 use nix::{errno::Errno, fcntl::OFlag};
@@ -9,156 +10,181 @@ use std::{
     path::Path,
 };
 
-/// More than any image needs for its users.
-const LONGEST: u64 = 16 << 20;
+const PASSWD_FILE: &str = "/etc/passwd";
+const GROUP_FILE: &str = "/etc/group";
 
-/// The numbers of a user.
+/// The number of bytes that are read from each of these files; more than any image needs.
+const MAX_FILE_BYTES: u64 = 16 << 20;
+
+/// The numeric ids that a container runs with.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Account {
-    /// The user.
+    /// The user id.
     pub uid: u32,
-    /// The group.
+    /// The id of the primary group.
     pub gid: u32,
-    /// All groups, the first one among them.
+    /// The ids of all groups, including the primary one.
     pub groups: Vec<u32>,
 }
 
-/// Why a user has no numbers.
+/// Why a user cannot be resolved to numeric ids.
 #[derive(Debug, thiserror::Error)]
 pub enum AccountError {
-    /// The image does not know the name.
+    /// The image has no user or group of this name.
     #[error("the image has no {kind} `{name}` in {file}; use a number, or a name that is there")]
     Unknown {
         /// `user` or `group`.
         kind: &'static str,
-        /// The name.
+        /// The name that was not found.
         name: String,
-        /// Where it was looked for.
+        /// The file that was searched.
         file: &'static str,
     },
     /// A file of the image cannot be read.
     #[error("{file} of the image cannot be read")]
     Unreadable {
-        /// The file.
+        /// The file's path in the image.
         file: &'static str,
-        /// The system's words.
+        /// The operating system's error.
         #[source]
         cause: io::Error,
     },
 }
 
-/// The numbers of `user`, which is a name or a number, with a group behind a colon or without:
-/// `redis`, `999`, `999:999`. Nothing means root.
+/// Resolves `user` in the image that is unpacked at `tree`.
 ///
-/// A number needs no entry in the image: its group is then 0.
+/// `user` is a name or a number, optionally followed by a colon and a group: `redis`, `999`,
+/// `999:999`. An empty string means root. A number needs no entry in the image; its group is then
+/// 0.
 ///
 /// # Errors
-/// The image does not know a name, or its files cannot be read.
+/// The image has no such name, or its files cannot be read.
 pub fn account(tree: &Path, user: &str) -> Result<Account, AccountError> {
-    const USERS: &str = "/etc/passwd";
-    const GROUPS: &str = "/etc/group";
-    let users = read(tree, USERS)?;
-    let users: Vec<User<'_>> = users.lines().filter_map(User::parse).collect();
-    let groups = read(tree, GROUPS)?;
-    let groups: Vec<Group<'_>> = groups.lines().filter_map(Group::parse).collect();
+    let passwd_text = read_image_file(tree, PASSWD_FILE)?;
+    let users: Vec<PasswdEntry<'_>> = passwd_text.lines().filter_map(PasswdEntry::parse).collect();
+    let group_text = read_image_file(tree, GROUP_FILE)?;
+    let groups: Vec<GroupEntry<'_>> = group_text.lines().filter_map(GroupEntry::parse).collect();
 
-    let (user, group) =
-        user.split_once(':').map_or((user, None), |(user, group)| (user, Some(group)));
+    let (user, group) = match user.split_once(':') {
+        Some((user, group)) => (user, Some(group)),
+        None => (user, None),
+    };
     let user = if user.is_empty() { "0" } else { user };
-    let (uid, entry) = match number(user) {
-        Some(uid) => (uid, users.iter().find(|entry| entry.uid == uid)),
-        None => {
-            let entry = users.iter().find(|entry| entry.name == user);
-            let entry = entry.ok_or_else(|| AccountError::Unknown {
-                kind: "user",
-                name: user.to_owned(),
-                file: USERS,
-            })?;
-            (entry.uid, Some(entry))
-        }
-    };
+    let user = resolve_user(&users, user)?;
     let gid = match group {
-        None => entry.map_or(0, |entry| entry.gid),
-        Some("") => 0,
-        Some(group) => match number(group) {
-            Some(gid) => gid,
-            None => {
-                let entry = groups.iter().find(|entry| entry.name == group);
-                entry
-                    .ok_or_else(|| AccountError::Unknown {
-                        kind: "group",
-                        name: group.to_owned(),
-                        file: GROUPS,
-                    })?
-                    .gid
-            }
-        },
+        Some(group) => resolve_group(&groups, group)?,
+        None => user.gid,
     };
-    // The group that is called like the user is not one of the additional ones.
-    let name = entry.map_or(user, |entry| entry.name);
-    let member = |group: &&Group<'_>| {
-        group.name != name && group.members.split(',').any(|member| member == name)
-    };
-    let mut all: Vec<u32> = groups.iter().filter(member).map(|group| group.gid).collect();
-    if !all.contains(&gid) {
-        all.insert(0, gid);
+
+    let mut gids: Vec<u32> = groups
+        .iter()
+        .filter(|group| group.is_supplementary_for(user.name))
+        .map(|group| group.gid)
+        .collect();
+    if !gids.contains(&gid) {
+        gids.insert(0, gid);
     }
-    Ok(Account { uid, gid, groups: all })
+    Ok(Account { uid: user.uid, gid, groups: gids })
 }
 
-/// A line of `/etc/passwd`.
-struct User<'a> {
+/// Finds a user by number or name. A number that the image lacks gets an entry with group 0.
+fn resolve_user<'a>(
+    users: &[PasswdEntry<'a>],
+    user: &'a str,
+) -> Result<PasswdEntry<'a>, AccountError> {
+    if let Some(uid) = parse_id(user) {
+        let entry = users.iter().find(|entry| entry.uid == uid);
+        return Ok(entry.copied().unwrap_or(PasswdEntry { name: user, uid, gid: 0 }));
+    }
+
+    match users.iter().find(|entry| entry.name == user) {
+        Some(entry) => Ok(*entry),
+        None => {
+            Err(AccountError::Unknown { kind: "user", name: user.to_owned(), file: PASSWD_FILE })
+        }
+    }
+}
+
+/// Returns the id of a group that is given by number or name. An empty string means 0.
+fn resolve_group(groups: &[GroupEntry<'_>], group: &str) -> Result<u32, AccountError> {
+    if group.is_empty() {
+        return Ok(0);
+    }
+    if let Some(gid) = parse_id(group) {
+        return Ok(gid);
+    }
+
+    match groups.iter().find(|entry| entry.name == group) {
+        Some(entry) => Ok(entry.gid),
+        None => {
+            Err(AccountError::Unknown { kind: "group", name: group.to_owned(), file: GROUP_FILE })
+        }
+    }
+}
+
+/// A line of `/etc/passwd`: `name:password:uid:gid:…`.
+#[derive(Clone, Copy)]
+struct PasswdEntry<'a> {
     name: &'a str,
     uid: u32,
     gid: u32,
 }
 
-impl<'a> User<'a> {
+impl<'a> PasswdEntry<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let mut fields = line.trim().split(':');
         Some(Self {
             name: fields.next()?,
-            uid: number(fields.nth(1)?)?,
-            gid: number(fields.next()?)?,
+            uid: parse_id(fields.nth(1)?)?,
+            gid: parse_id(fields.next()?)?,
         })
     }
 }
 
-/// A line of `/etc/group`.
-struct Group<'a> {
+/// A line of `/etc/group`: `name:password:gid:members`.
+struct GroupEntry<'a> {
     name: &'a str,
     gid: u32,
+    /// User names, separated by commas.
     members: &'a str,
 }
 
-impl<'a> Group<'a> {
+impl<'a> GroupEntry<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let mut fields = line.trim().split(':');
         Some(Self {
             name: fields.next()?,
-            gid: number(fields.nth(1)?)?,
+            gid: parse_id(fields.nth(1)?)?,
             members: fields.next().unwrap_or_default(),
         })
     }
+
+    /// Whether this is one of the user's additional groups. The group that has the user's own name
+    /// is not.
+    fn is_supplementary_for(&self, user: &str) -> bool {
+        self.name != user && self.members.split(',').any(|member| member == user)
+    }
 }
 
-/// Names may begin with a digit; and no user has a larger number.
-fn number(text: &str) -> Option<u32> {
-    text.parse().ok().filter(|number| i32::try_from(*number).is_ok())
+/// Parses a uid or gid. `None` for a name, which may begin with a digit, and for a number above
+/// `i32::MAX`, which no user has.
+fn parse_id(text: &str) -> Option<u32> {
+    let id: u32 = text.parse().ok()?;
+    i32::try_from(id).is_ok().then_some(id)
 }
 
-/// A file of the image; empty where it has none.
-fn read(tree: &Path, file: &'static str) -> Result<String, AccountError> {
+/// Reads a file of the image. A missing file counts as empty.
+fn read_image_file(tree: &Path, file: &'static str) -> Result<String, AccountError> {
     let unreadable = |cause| AccountError::Unreadable { file, cause };
-    let tree = File::open(tree).map_err(unreadable)?;
-    let mut content = Vec::new();
-    match open_beneath(&tree, Path::new(file), OFlag::O_RDONLY | OFlag::O_NONBLOCK) {
-        Ok(found) => {
-            File::from(found).take(LONGEST).read_to_end(&mut content).map_err(unreadable)?
-        }
-        Err(Errno::ENOENT | Errno::ENOTDIR) => 0,
+    let root = File::open(tree).map_err(unreadable)?;
+    let opened = match open_beneath(&root, Path::new(file), OFlag::O_RDONLY | OFlag::O_NONBLOCK) {
+        Ok(descriptor) => File::from(descriptor),
+        Err(Errno::ENOENT | Errno::ENOTDIR) => return Ok(String::new()),
         Err(error) => return Err(unreadable(error.into())),
     };
+
+    let mut content = Vec::new();
+    opened.take(MAX_FILE_BYTES).read_to_end(&mut content).map_err(unreadable)?;
     Ok(String::from_utf8_lossy(&content).into_owned())
 }
 

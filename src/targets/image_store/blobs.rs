@@ -1,5 +1,6 @@
-//! Content that was pulled, called by its digest. What is there is whole: it is checked while it
-//! comes and gets its name at the end.
+//! The blobs in the cache: manifests, configurations and layers, each in a file that is named by
+//! its digest. A blob is hashed while it is written to a temporary file, and is renamed at the end,
+//! so the cache never has a partial blob.
 
 use super::{digest::Digest, lock, manifest::Descriptor};
 use sha2::{Digest as _, Sha256};
@@ -10,135 +11,171 @@ use std::{
 };
 use tempfile::NamedTempFile;
 
-/// The part of the cache for content.
+const BUFFER_SIZE: usize = 1 << 16;
+
+/// Access to the blobs of a cache.
 pub(super) struct Blobs<'a> {
-    /// The whole cache.
+    /// The root directory of the whole cache.
     pub(super) cache: &'a Path,
 }
 
-/// Why content was not stored.
+/// Why a blob was not stored.
 pub(super) enum Failure {
-    /// It did not come whole.
+    /// Its source could not be read to the end.
     Received(io::Error),
-    /// It is not what it should be.
+    /// Its size or digest is wrong.
     Damaged(String),
-    /// It could not be written.
+    /// The cache could not be written.
     Written(io::Error),
 }
 
+/// A blob that was added to the cache.
+#[derive(Clone)]
+pub(super) struct StoredBlob {
+    pub(super) digest: Digest,
+    pub(super) size: u64,
+}
+
+/// A blob that is still in its temporary file.
+struct ReceivedBlob {
+    file: NamedTempFile,
+    digest: Digest,
+    size: u64,
+}
+
 impl Blobs<'_> {
-    /// Where the content lies or would lie.
+    /// Returns the path of a blob, whether or not the cache has it.
     pub(super) fn path(&self, digest: &Digest) -> PathBuf {
         self.cache.join("blobs").join(digest.hex())
     }
 
-    /// Whether it is there. After a loss of power a file may be shorter than it was.
+    /// Whether the blob's file exists and has the right size. After a power loss a file may be
+    /// shorter than it was.
     pub(super) fn has(&self, blob: &Descriptor) -> bool {
         fs::metadata(self.path(&blob.digest)).is_ok_and(|file| file.len() == blob.size)
     }
 
-    /// Whether the file is there and has its digest. A cache may have been restored from an
-    /// archive.
+    /// Whether the blob's file exists and has the right digest. A cache may have been restored from
+    /// an archive.
     pub(super) fn is_intact(&self, digest: &Digest) -> bool {
+        let Ok(mut file) = File::open(self.path(digest)) else { return false };
         let mut hasher = Sha256::new();
-        let read =
-            File::open(self.path(digest)).and_then(|mut file| io::copy(&mut file, &mut hasher));
-        read.is_ok() && Digest::finished(hasher) == *digest
+        io::copy(&mut file, &mut hasher).is_ok() && Digest::finished(hasher) == *digest
     }
 
-    /// Removes those that are damaged, so that they are pulled again. Returns whether all were
+    /// Removes the damaged ones of `blobs`, so that they are pulled again. Returns whether all were
     /// intact.
     pub(super) fn check(&self, blobs: &[Descriptor]) -> io::Result<bool> {
         let mut are_intact = true;
-        for blob in blobs.iter().filter(|blob| !self.is_intact(&blob.digest)) {
-            are_intact = false;
-            match fs::remove_file(self.path(&blob.digest)) {
-                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                _ => tracing::warn!(digest = %blob.digest, "a layer in the cache was damaged"),
+        for blob in blobs {
+            if self.is_intact(&blob.digest) {
+                continue;
             }
+            are_intact = false;
+            if let Err(error) = fs::remove_file(self.path(&blob.digest))
+                && error.kind() != io::ErrorKind::NotFound
+            {
+                return Err(error);
+            }
+            tracing::warn!(digest = %blob.digest, "a layer in the cache was damaged");
         }
         Ok(are_intact)
     }
 
-    /// Stores small content whose digest is known to be right.
+    /// Stores a small blob whose digest the caller has computed.
     pub(super) fn keep(&self, digest: &Digest, content: &[u8]) -> io::Result<()> {
-        let mut file = self.part()?;
+        let mut file = self.temporary_file()?;
         file.write_all(content)?;
         file.persist(self.path(digest))?;
         Ok(())
     }
 
-    /// Stores the content, unless it is there. Of several processes one reads it, and the others
-    /// wait for it. `came` hears of every piece.
+    /// Reads a blob from `content`, checks it and stores it, unless the cache has it already.
+    ///
+    /// If several processes want the same blob, one reads it and the others wait. `on_bytes` is
+    /// called with the size of each chunk.
     pub(super) fn fetch(
         &self,
         blob: &Descriptor,
         content: impl Read,
-        mut came: impl FnMut(u64),
+        mut on_bytes: impl FnMut(u64),
     ) -> Result<(), Failure> {
-        let _lock = lock::exclusive(&self.cache.join("locks").join(blob.digest.hex()))
-            .map_err(Failure::Written)?;
+        let lock_file = self.cache.join("locks").join(blob.digest.hex());
+        let _lock = lock::exclusive(&lock_file).map_err(Failure::Written)?;
         if self.is_intact(&blob.digest) {
-            came(blob.size);
+            on_bytes(blob.size);
             return Ok(());
         }
-        let (file, digest, length) = self.receive(content, blob.size, came)?;
-        if length != blob.size {
-            let more = if length > blob.size { "more than " } else { "" };
-            return Err(Failure::Damaged(format!(
-                "{} has {more}{} bytes instead of {}",
-                blob.digest,
-                length.min(blob.size),
-                blob.size
-            )));
-        }
-        if digest != blob.digest {
-            return Err(Failure::Damaged(format!(
-                "the content of {} has another digest",
-                blob.digest
-            )));
-        }
-        file.persist(self.path(&blob.digest)).map_err(|error| Failure::Written(error.error))?;
+
+        let received = self.receive(content, blob.size, on_bytes)?;
+        received.verify(blob)?;
+
+        let path = self.path(&blob.digest);
+        received.file.persist(path).map_err(|error| Failure::Written(error.error))?;
         Ok(())
     }
 
-    /// Stores content as it comes, and gives its digest and its length.
-    pub(super) fn add(&self, content: impl Read) -> io::Result<(Digest, u64)> {
-        let received = self.receive(content, u64::MAX, |_| ());
-        let (file, digest, length) = received.map_err(|failure| match failure {
-            Failure::Received(error) | Failure::Written(error) => error,
-            Failure::Damaged(reason) => io::Error::other(reason),
-        })?;
+    /// Stores a blob whose digest and size are not known beforehand.
+    pub(super) fn add(&self, content: impl Read) -> io::Result<StoredBlob> {
+        let ReceivedBlob { file, digest, size } = match self.receive(content, u64::MAX, |_| ()) {
+            Ok(received) => received,
+            Err(Failure::Received(error) | Failure::Written(error)) => return Err(error),
+            Err(Failure::Damaged(reason)) => return Err(io::Error::other(reason)),
+        };
         file.persist(self.path(&digest))?;
-        Ok((digest, length))
+        Ok(StoredBlob { digest, size })
     }
 
-    /// Writes content to a file until it is longer than `most`.
+    /// Copies `content` to a temporary file. Stops early once the file is larger than `max_size`.
     fn receive(
         &self,
         mut content: impl Read,
-        most: u64,
-        mut came: impl FnMut(u64),
-    ) -> Result<(NamedTempFile, Digest, u64), Failure> {
-        let mut file = self.part().map_err(Failure::Written)?;
-        let (mut hasher, mut length, mut buffer) = (Sha256::new(), 0, vec![0; 1 << 16]);
-        while length <= most {
-            let piece = match content.read(&mut buffer) {
+        max_size: u64,
+        mut on_bytes: impl FnMut(u64),
+    ) -> Result<ReceivedBlob, Failure> {
+        let mut file = self.temporary_file().map_err(Failure::Written)?;
+        let mut hasher = Sha256::new();
+        let mut size = 0;
+        let mut buffer = vec![0; BUFFER_SIZE];
+
+        while size <= max_size {
+            let chunk = match content.read(&mut buffer) {
                 Ok(0) => break,
-                Ok(piece) => &buffer[..piece],
+                Ok(length) => &buffer[..length],
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(Failure::Received(error)),
             };
-            hasher.update(piece);
-            file.write_all(piece).map_err(Failure::Written)?;
-            length += piece.len() as u64;
-            came(piece.len() as u64);
+            hasher.update(chunk);
+            file.write_all(chunk).map_err(Failure::Written)?;
+            size += chunk.len() as u64;
+            on_bytes(chunk.len() as u64);
         }
-        Ok((file, Digest::finished(hasher), length))
+        Ok(ReceivedBlob { file, digest: Digest::finished(hasher), size })
     }
 
-    /// A file that goes away unless it is finished.
-    fn part(&self) -> io::Result<NamedTempFile> {
+    /// Creates a file in the cache that is removed on drop, unless it was persisted.
+    fn temporary_file(&self) -> io::Result<NamedTempFile> {
         NamedTempFile::new_in(self.cache.join("partial"))
+    }
+}
+
+impl ReceivedBlob {
+    /// Checks that the blob has the expected size and digest.
+    fn verify(&self, expected: &Descriptor) -> Result<(), Failure> {
+        if self.size != expected.size {
+            // A blob that is too large was not read to its end, so its real size is unknown.
+            let more = if self.size > expected.size { "more than " } else { "" };
+            return Err(Failure::Damaged(format!(
+                "{} has {more}{} bytes instead of {}",
+                expected.digest,
+                self.size.min(expected.size),
+                expected.size
+            )));
+        }
+        if self.digest != expected.digest {
+            let reason = format!("the content of {} has another digest", expected.digest);
+            return Err(Failure::Damaged(reason));
+        }
+        Ok(())
     }
 }

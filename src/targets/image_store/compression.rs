@@ -1,5 +1,5 @@
-//! The ways in which layers are compressed. It looks at the content, because media types are not
-//! always right, and knows nothing of archives.
+//! Decompresses layers that use gzip or Zstandard. The format is detected from the first bytes,
+//! because media types are not always right.
 
 use flate2::bufread::MultiGzDecoder;
 use ruzstd::decoding::{
@@ -8,27 +8,29 @@ use ruzstd::decoding::{
 };
 use std::io::{self, BufRead, Read};
 
-/// What is in a layer, with or without compression.
+/// Returns a reader of the layer's uncompressed content. The layer need not be compressed.
 pub(super) fn decompressed<'a>(mut layer: impl BufRead + 'a) -> io::Result<Box<dyn Read + 'a>> {
     Ok(match layer.fill_buf()? {
+        // The magic number of gzip.
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(layer)),
-        // The second is a frame to skip.
+        // The magic numbers of Zstandard: of a normal frame, and of a skippable one.
         [0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..] => {
-            Box::new(Frames { layer, decoder: FrameDecoder::new(), within: false })
+            Box::new(ZstdFrames { layer, decoder: FrameDecoder::new(), is_in_frame: false })
         }
         _ => Box::new(layer),
     })
 }
 
-/// Zstandard, frame by frame: tools that let parts of a layer be read write many.
-struct Frames<R> {
+/// Decodes a series of Zstandard frames. Tools that allow reading a part of a layer write many.
+struct ZstdFrames<R> {
     layer: R,
     decoder: FrameDecoder,
-    within: bool,
+    /// Whether `decoder` has read the header of a frame.
+    is_in_frame: bool,
 }
 
-impl<R: BufRead> Frames<R> {
-    /// Goes to the next frame with content, if there is one.
+impl<R: BufRead> ZstdFrames<R> {
+    /// Advances to the next frame that has content. Returns `false` at the end of the layer.
     fn next_frame(&mut self) -> io::Result<bool> {
         while !self.layer.fill_buf()?.is_empty() {
             match self.decoder.init(&mut self.layer) {
@@ -37,7 +39,8 @@ impl<R: BufRead> Frames<R> {
                     length,
                     ..
                 })) => {
-                    io::copy(&mut (&mut self.layer).take(length.into()), &mut io::sink())?;
+                    let mut skipped = (&mut self.layer).take(length.into());
+                    io::copy(&mut skipped, &mut io::sink())?;
                 }
                 Err(error) => return Err(io::Error::other(error)),
             }
@@ -46,19 +49,20 @@ impl<R: BufRead> Frames<R> {
     }
 }
 
-impl<R: BufRead> Read for Frames<R> {
+impl<R: BufRead> Read for ZstdFrames<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
-            if self.within && self.decoder.can_collect() > 0 {
+            if self.is_in_frame && self.decoder.can_collect() > 0 {
                 return self.decoder.read(buffer);
             }
-            if self.within && !self.decoder.is_finished() {
+
+            if self.is_in_frame && !self.decoder.is_finished() {
                 self.decoder
                     .decode_blocks(&mut self.layer, BlockDecodingStrategy::UptoBlocks(1))
                     .map_err(io::Error::other)?;
             } else {
-                self.within = self.next_frame()?;
-                if !self.within {
+                self.is_in_frame = self.next_frame()?;
+                if !self.is_in_frame {
                     return Ok(0);
                 }
             }

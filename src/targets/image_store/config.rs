@@ -1,4 +1,5 @@
-//! The configuration of an image, as its maker wrote it. What a pod changes in it is for others.
+//! Parses the configuration of an image, as its Dockerfile set it. The overrides of a pod are
+//! applied elsewhere.
 
 use super::manifest::Platform;
 use serde::Deserialize;
@@ -11,11 +12,11 @@ pub struct Config {
     pub entrypoint: Vec<String>,
     /// `CMD`.
     pub command: Vec<String>,
-    /// `ENV`, in its order.
+    /// `ENV`, as names and values in their original order.
     pub environment: Vec<(String, String)>,
-    /// `WORKDIR`; `/` where none is written.
+    /// `WORKDIR`. The default is `/`.
     pub directory: PathBuf,
-    /// `USER`, as it is written; [`account`](super::account) resolves it.
+    /// `USER`, as written. [`account`](super::account) resolves it.
     pub user: String,
     /// `VOLUME`.
     pub volumes: Vec<PathBuf>,
@@ -23,49 +24,56 @@ pub struct Config {
     pub stop_signal: Option<String>,
 }
 
+/// The JSON of a configuration blob.
+#[derive(Deserialize)]
+struct File {
+    #[serde(default)]
+    config: Option<Written>,
+    #[serde(flatten)]
+    platform: Platform,
+}
+
+/// The `config` object of that JSON. Each field may be missing or `null`.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Written {
+    entrypoint: Option<Vec<String>>,
+    cmd: Option<Vec<String>>,
+    env: Option<Vec<String>>,
+    working_dir: Option<String>,
+    user: Option<String>,
+    volumes: Option<BTreeMap<PathBuf, serde::de::IgnoredAny>>,
+    stop_signal: Option<String>,
+}
+
 impl Config {
-    /// Reads the configuration, and for which platform the image was made, where it says so.
+    /// Parses a configuration blob. Also returns the platform that the image was built for, if the
+    /// blob names one.
     pub(super) fn parse(bytes: &[u8]) -> Result<(Self, Option<Platform>), serde_json::Error> {
-        #[derive(Deserialize)]
-        struct File {
-            #[serde(default)]
-            config: Option<Written>,
-            #[serde(flatten)]
-            platform: Platform,
-        }
-        #[derive(Default, Deserialize)]
-        #[serde(rename_all = "PascalCase", default)]
-        struct Written {
-            entrypoint: Option<Vec<String>>,
-            cmd: Option<Vec<String>>,
-            env: Option<Vec<String>>,
-            working_dir: Option<String>,
-            user: Option<String>,
-            volumes: Option<BTreeMap<PathBuf, serde::de::IgnoredAny>>,
-            stop_signal: Option<String>,
-        }
-        let File { config, platform } = serde_json::from_slice(bytes)?;
-        let written = config.unwrap_or_default();
-        let variable = |text: String| {
-            text.split_once('=').map_or_else(
-                || (text.clone(), String::new()),
-                |(name, value)| (name.to_owned(), value.to_owned()),
-            )
-        };
+        let file: File = serde_json::from_slice(bytes)?;
+        let raw = file.config.unwrap_or_default();
+
+        let variables = raw.env.unwrap_or_default();
+        let working_dir = raw.working_dir.filter(|directory| !directory.is_empty());
         let config = Self {
-            entrypoint: written.entrypoint.unwrap_or_default(),
-            command: written.cmd.unwrap_or_default(),
-            environment: written.env.unwrap_or_default().into_iter().map(variable).collect(),
-            directory: written
-                .working_dir
-                .filter(|directory| !directory.is_empty())
-                .map_or_else(|| PathBuf::from("/"), PathBuf::from),
-            user: written.user.unwrap_or_default(),
-            volumes: written.volumes.unwrap_or_default().into_keys().collect(),
-            stop_signal: written.stop_signal.filter(|signal| !signal.is_empty()),
+            entrypoint: raw.entrypoint.unwrap_or_default(),
+            command: raw.cmd.unwrap_or_default(),
+            environment: variables.iter().map(|variable| split_variable(variable)).collect(),
+            directory: PathBuf::from(working_dir.as_deref().unwrap_or("/")),
+            user: raw.user.unwrap_or_default(),
+            volumes: raw.volumes.unwrap_or_default().into_keys().collect(),
+            stop_signal: raw.stop_signal.filter(|signal| !signal.is_empty()),
         };
-        Ok((config, Some(platform).filter(|platform| !platform.architecture.is_empty())))
+
+        let names_platform = !file.platform.architecture.is_empty();
+        Ok((config, names_platform.then_some(file.platform)))
     }
+}
+
+/// Splits `NAME=value` into name and value. Without `=`, the value is empty.
+fn split_variable(variable: &str) -> (String, String) {
+    let (name, value) = variable.split_once('=').unwrap_or((variable, ""));
+    (name.to_owned(), value.to_owned())
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Single requests to a registry and to the hosts it names. It follows nothing and logs in nowhere.
+//! Sends single HTTP requests to a registry and to the hosts that it names, and turns their
+//! failures into an [`ImageError`]. Redirects and logins are left to the caller.
 
 use super::{
     ImageError, proxy,
@@ -16,46 +17,55 @@ use ureq::{
     tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem},
 };
 
-/// The pauses before a request is repeated, unless the answer has `Retry-After`.
-const PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
-/// A longer `Retry-After` is a refusal.
+/// The statuses by which a host says that it is busy. The request is then repeated.
+const BUSY_STATUSES: [u16; 4] = [429, 502, 503, 504];
+/// The pauses before each repetition, unless the response has a `Retry-After`.
+const BUSY_PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(1)];
+/// A request with a longer `Retry-After` is not repeated.
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
-/// Sends requests for one reference, and says in whose name an error is.
+const MAX_ERROR_BODY_BYTES: u64 = 1 << 16;
+const MAX_ERROR_CODE_LENGTH: usize = 40;
+
+/// So many bytes give a line of 64 characters in Base64.
+const BYTES_PER_PEM_LINE: usize = 48;
+
+/// An HTTP client for the pull of one image. Its errors name the registry and the image.
 pub(super) struct Connection {
     agent: Agent,
+    /// The registry's name in messages.
     pub(super) host: String,
     reference: String,
-    silence: Duration,
-    near: bool,
+    read_timeout: Duration,
+    bypasses_proxy: bool,
 }
 
 /// The kinds of request that a pull needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Method {
     Get,
-    /// The content from this byte on.
+    /// A `GET` of the content from this offset on.
     GetFrom(u64),
     Head,
 }
 
 impl Connection {
-    /// Connects to nobody yet.
+    /// Sets up the client, without connecting yet.
     pub(super) fn new(
         registries: &Registries,
         endpoint: &Endpoint,
         reference: &Reference,
     ) -> Result<Self, ImageError> {
         // This machine is never behind a proxy, nor is a mirror without encryption.
-        let near = endpoint.origin.strip_prefix("https://").is_none_or(is_loopback);
+        let bypasses_proxy = endpoint.origin.strip_prefix("https://").is_none_or(is_loopback);
+
+        let tls_config = TlsConfig::builder()
+            .unversioned_rustls_crypto_provider(crate::base::tls::provider())
+            .root_certs(RootCerts::from(trusted_certificates(registries)?))
+            .build();
         let config = Agent::config_builder()
-            .tls_config(
-                TlsConfig::builder()
-                    .unversioned_rustls_crypto_provider(crate::base::tls::provider())
-                    .root_certs(RootCerts::from(authorities(registries)?))
-                    .build(),
-            )
-            // Each request chooses its own.
+            .tls_config(tls_config)
+            // Each request chooses its own proxy.
             .proxy(None)
             .timeout_resolve(Some(registries.connect))
             .timeout_connect(Some(registries.connect))
@@ -63,20 +73,22 @@ impl Connection {
             .timeout_per_write(Some(registries.silence))
             .http_status_as_error(false)
             .max_redirects(0)
-            // Digests are of what is stored, not of what a server makes of it on the way.
+            // Digests cover the stored bytes, so the server must not encode them for transport.
             .accept_encoding("identity")
             .user_agent(concat!("redis-conformance/", env!("CARGO_PKG_VERSION")))
             .build();
+
         Ok(Self {
             agent: config.into(),
             host: endpoint.host.clone(),
             reference: reference.to_string(),
-            silence: registries.silence,
-            near,
+            read_timeout: registries.silence,
+            bypasses_proxy,
         })
     }
 
-    /// Any answer, whatever it says. A host that is busy for a moment is asked again.
+    /// Sends a request, and returns the response whatever its status is. The request is repeated
+    /// if the host is busy for a moment.
     pub(super) fn ask(
         &self,
         method: Method,
@@ -84,113 +96,122 @@ impl Connection {
         accept: &str,
         authorization: Option<&str>,
     ) -> Result<Response<Body>, ImageError> {
-        let mut pauses = PAUSES.iter();
-        loop {
-            let request = match method {
-                Method::Get => self.agent.get(url),
-                Method::GetFrom(offset) => {
-                    self.agent.get(url).header(header::RANGE, format!("bytes={offset}-"))
-                }
-                Method::Head => self.agent.head(url),
-            };
-            let request =
-                request.config().proxy(self.proxy(url)?).build().header(header::ACCEPT, accept);
-            let request = if let Some(authorization) = authorization {
-                request.header(header::AUTHORIZATION, authorization)
-            } else {
-                request
-            };
-            let answer = request.call().map_err(|error| self.failure(&error))?;
-            let asked = answer
-                .headers()
-                .get(header::RETRY_AFTER)
-                .and_then(|time| time.to_str().ok()?.parse().ok())
-                .map(Duration::from_secs);
-            let pause = pauses
-                .next()
-                .map(|pause| asked.unwrap_or(*pause))
-                .filter(|pause| *pause <= LONGEST_PAUSE);
-            let Some(pause) =
-                pause.filter(|_| [429, 502, 503, 504].contains(&answer.status().as_u16()))
-            else {
-                return Ok(answer);
-            };
-            tracing::warn!(host = self.host, status = %answer.status(), ?pause, "the registry is asked again");
+        for default_pause in BUSY_PAUSES {
+            let response = self.send_once(method, url, accept, authorization)?;
+            let is_busy = BUSY_STATUSES.contains(&response.status().as_u16());
+            let pause = retry_after(&response).unwrap_or(default_pause);
+            if !is_busy || pause > LONGEST_PAUSE {
+                return Ok(response);
+            }
+
+            tracing::warn!(
+                host = self.host,
+                status = %response.status(),
+                ?pause,
+                "the registry is asked again"
+            );
             wait::block(pause);
         }
+        self.send_once(method, url, accept, authorization)
     }
 
-    /// Any answer to a form.
+    fn send_once(
+        &self,
+        method: Method,
+        url: &str,
+        accept: &str,
+        authorization: Option<&str>,
+    ) -> Result<Response<Body>, ImageError> {
+        let request = match method {
+            Method::Get => self.agent.get(url),
+            Method::GetFrom(offset) => {
+                self.agent.get(url).header(header::RANGE, format!("bytes={offset}-"))
+            }
+            Method::Head => self.agent.head(url),
+        };
+        let request = request.config().proxy(self.proxy_for(url)?).build();
+
+        let mut request = request.header(header::ACCEPT, accept);
+        if let Some(authorization) = authorization {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
+        request.call().map_err(|error| self.transport_error(&error))
+    }
+
+    /// Posts a form, and returns the response whatever its status is.
     pub(super) fn post(&self, url: &str, form: &str) -> Result<Response<Body>, ImageError> {
-        let request = self.agent.post(url).config().proxy(self.proxy(url)?).build();
+        let request = self.agent.post(url).config().proxy(self.proxy_for(url)?).build();
         request
             .content_type("application/x-www-form-urlencoded")
             .send(form)
-            .map_err(|error| self.failure(&error))
+            .map_err(|error| self.transport_error(&error))
     }
 
-    fn proxy(&self, url: &str) -> Result<Option<Proxy>, ImageError> {
-        let address = proxy::of(url, |name| std::env::var(name).ok()).filter(|_| !self.near);
-        address
-            .map(|address| Proxy::new(&address).map_err(|error| self.failure(&error)))
-            .transpose()
+    /// Returns the proxy that the environment sets for `url`, or `None` for a direct connection.
+    fn proxy_for(&self, url: &str) -> Result<Option<Proxy>, ImageError> {
+        if self.bypasses_proxy {
+            return Ok(None);
+        }
+        match proxy::of(url, |name| std::env::var(name).ok()) {
+            Some(address) => {
+                Proxy::new(&address).map(Some).map_err(|error| self.transport_error(&error))
+            }
+            None => Ok(None),
+        }
     }
 
-    /// What an answer means that does not say yes. `known` says whether a login was sent.
-    pub(super) fn refusal(&self, mut answer: Response<Body>, known: bool) -> ImageError {
-        let (host, reference) = (self.host.clone(), self.reference.clone());
-        match answer.status() {
+    /// Returns the error for a response whose status is not a success.
+    pub(super) fn refusal(&self, mut response: Response<Body>, has_login: bool) -> ImageError {
+        let host = self.host.clone();
+        let reference = self.reference.clone();
+        match response.status() {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-                ImageError::Login { host, reference, known }
+                ImageError::Login { host, reference, known: has_login }
             }
             StatusCode::NOT_FOUND => ImageError::Unknown { host, reference, near: Vec::new() },
-            StatusCode::TOO_MANY_REQUESTS => ImageError::Limit { host, known },
+            StatusCode::TOO_MANY_REQUESTS => ImageError::Limit { host, known: has_login },
             status => ImageError::Status {
                 host,
                 reference,
                 status: status.as_u16(),
-                code: code(answer.body_mut()),
+                code: registry_error_code(response.body_mut()),
             },
         }
     }
 
-    /// What a request without an answer means. The words of `ureq` are not shown: they may hold an
-    /// address with a signature.
-    fn failure(&self, error: &Error) -> ImageError {
-        let network = |reason: &str| {
-            self.unreachable(&format!(
-                "{reason}; check the name, the network and HTTPS_PROXY, or set a mirror"
-            ))
-        };
+    /// Returns the error for a request that got no response. The message of `ureq` is not shown,
+    /// because it may contain a signed URL.
+    fn transport_error(&self, error: &Error) -> ImageError {
         match error {
             Error::Io(error) => self.interruption(error),
             Error::Timeout(Timeout::Connect | Timeout::Resolve) => {
-                network("no connection was opened in time")
+                self.network_error("no connection was opened in time")
             }
             Error::Timeout(_) => {
-                ImageError::Silent { host: self.host.clone(), silence: self.silence }
+                ImageError::Silent { host: self.host.clone(), silence: self.read_timeout }
             }
-            Error::HostNotFound => network("there is no such host"),
-            Error::ConnectionFailed => network("nothing answers at its address"),
+            Error::HostNotFound => self.network_error("there is no such host"),
+            Error::ConnectionFailed => self.network_error("nothing answers at its address"),
             Error::InvalidProxyUrl | Error::ConnectProxyFailed(_) => {
                 self.unreachable("the proxy does not connect; check HTTPS_PROXY and NO_PROXY")
             }
-            Error::Rustls(error) => self.distrusted(error),
+            Error::Rustls(error) => self.tls_error(error),
             _ => self.unreachable("what answers there is not a registry; check its address"),
         }
     }
 
-    /// What it means that an answer ends before its end.
+    /// Returns the error for a failed read or write, such as a response that was cut off.
     pub(super) fn interruption(&self, error: &io::Error) -> ImageError {
         let inner = error.get_ref();
         if let Some(error) = inner.and_then(|inner| inner.downcast_ref::<Error>()) {
-            return self.failure(error);
+            return self.transport_error(error);
         }
         if let Some(error) = inner.and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-            return self.distrusted(error);
+            return self.tls_error(error);
         }
+
         match error.kind() {
-            io::ErrorKind::ConnectionRefused => self.failure(&Error::ConnectionFailed),
+            io::ErrorKind::ConnectionRefused => self.transport_error(&Error::ConnectionFailed),
             io::ErrorKind::UnexpectedEof
             | io::ErrorKind::ConnectionReset
             | io::ErrorKind::ConnectionAborted
@@ -199,31 +220,46 @@ impl Connection {
         }
     }
 
-    /// The registry cannot be used, for a reason in our own words.
+    fn network_error(&self, reason: &str) -> ImageError {
+        self.unreachable(&format!(
+            "{reason}; check the name, the network and HTTPS_PROXY, or set a mirror"
+        ))
+    }
+
+    fn tls_error(&self, error: &rustls::Error) -> ImageError {
+        let outage = self.unreachable(&explain_tls_error(error));
+        match error {
+            // An untrusted certificate must not count as an outage, which would allow a
+            // substitute for the image.
+            rustls::Error::InvalidCertificate(_) => self.unusable(outage.to_string()),
+            _ => outage,
+        }
+    }
+
+    /// Returns the error for a registry that cannot be reached. It counts as an outage.
     pub(super) fn unreachable(&self, reason: &str) -> ImageError {
         ImageError::Unreachable { host: self.host.clone(), reason: reason.to_owned() }
     }
 
-    /// A certificate that is not trusted is no outage: nothing may stand in for the image.
-    fn distrusted(&self, error: &rustls::Error) -> ImageError {
-        match (error, self.unreachable(&distrust(error))) {
-            (rustls::Error::InvalidCertificate(_), outage) => self.unusable(outage.to_string()),
-            (_, outage) => outage,
-        }
-    }
-
+    /// Returns the error for an image that cannot be used. It does not count as an outage.
     pub(super) fn unusable(&self, reason: String) -> ImageError {
         ImageError::Unsupported { reference: self.reference.clone(), reason }
     }
 
-    /// What came is wrong, for a reason in our own words.
+    /// Returns the error for data that has the wrong size or digest.
     pub(super) fn damaged(&self, reason: String) -> ImageError {
         ImageError::Damaged { host: self.host.clone(), reference: self.reference.clone(), reason }
     }
 }
 
-/// Why there is no trust, and what to do.
-fn distrust(error: &rustls::Error) -> String {
+/// Returns the response's `Retry-After`, if that is a number of seconds.
+fn retry_after(response: &Response<Body>) -> Option<Duration> {
+    let seconds = response.headers().get(header::RETRY_AFTER)?.to_str().ok()?;
+    seconds.parse().ok().map(Duration::from_secs)
+}
+
+/// Says why TLS failed, and what to do.
+fn explain_tls_error(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             "its certificate comes from a CA that is not trusted here; name a file with the CA \
@@ -238,35 +274,43 @@ fn distrust(error: &rustls::Error) -> String {
     }
 }
 
-/// The registry's code for a refusal: the only part of its answer that cannot repeat what we sent.
-fn code(body: &mut Body) -> Option<String> {
+/// Returns the first error code in a response, such as `TOOMANYREQUESTS`. No other part of the body
+/// is shown, because it could echo what we sent.
+fn registry_error_code(body: &mut Body) -> Option<String> {
     #[derive(Deserialize)]
-    struct Refusal {
-        errors: Vec<Reason>,
+    struct ErrorBody {
+        errors: Vec<ErrorItem>,
     }
     #[derive(Deserialize)]
-    struct Reason {
+    struct ErrorItem {
         code: String,
     }
-    let text = body.with_config().limit(1 << 16).read_to_string().ok()?;
-    let code = serde_json::from_str::<Refusal>(&text).ok()?.errors.into_iter().next()?.code;
-    (code.len() <= 40 && code.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_'))
-        .then_some(code)
+
+    let text = body.with_config().limit(MAX_ERROR_BODY_BYTES).read_to_string().ok()?;
+    let parsed: ErrorBody = serde_json::from_str(&text).ok()?;
+    let code = parsed.errors.into_iter().next()?.code;
+
+    let is_short = code.len() <= MAX_ERROR_CODE_LENGTH;
+    let is_upper_case = code.bytes().all(|byte| byte.is_ascii_uppercase() || byte == b'_');
+    (is_short && is_upper_case).then_some(code)
 }
 
-/// The CA certificates that this machine trusts. Reading them takes longer than a question to a
-/// registry.
-static MACHINE: LazyLock<Vec<Certificate<'static>>> = LazyLock::new(|| {
-    let found = rustls_native_certs::load_native_certs().certs;
-    found.iter().map(|certificate| Certificate::from_der(certificate).to_owned()).collect()
+/// The CA certificates that this machine trusts. They are read once, because that takes longer than
+/// a request to a registry.
+static MACHINE_CERTIFICATES: LazyLock<Vec<Certificate<'static>>> = LazyLock::new(|| {
+    let certificates = rustls_native_certs::load_native_certs().certs;
+    certificates.iter().map(|certificate| Certificate::from_der(certificate).to_owned()).collect()
 });
 
-/// The CA certificates that this machine trusts, in PEM format.
+/// Returns the CA certificates that this machine trusts, in PEM format.
 pub(crate) fn machine_certificates() -> String {
     let mut pem = String::new();
-    for certificate in MACHINE.iter() {
-        let lines: Vec<String> =
-            certificate.der().chunks(48).map(|line| STANDARD.encode(line)).collect();
+    for certificate in MACHINE_CERTIFICATES.iter() {
+        let lines: Vec<String> = certificate
+            .der()
+            .chunks(BYTES_PER_PEM_LINE)
+            .map(|line| STANDARD.encode(line))
+            .collect();
         pem.push_str(&format!(
             "-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n",
             lines.join("\n")
@@ -275,19 +319,21 @@ pub(crate) fn machine_certificates() -> String {
     pem
 }
 
-/// The machine's certificates and those of the user.
-fn authorities(registries: &Registries) -> Result<Vec<Certificate<'static>>, ImageError> {
-    let mut certificates = MACHINE.clone();
+/// Returns the CA certificates of this machine, and those that the user has configured.
+fn trusted_certificates(registries: &Registries) -> Result<Vec<Certificate<'static>>, ImageError> {
+    let mut certificates = MACHINE_CERTIFICATES.clone();
     for file in &registries.authorities {
-        let refused = |reason: String| ImageError::Authority { file: file.clone(), reason };
-        let pem = fs::read(file).map_err(|error| refused(error.to_string()))?;
-        let before = certificates.len();
-        certificates.extend(parse_pem(&pem).filter_map(|item| match item {
-            Ok(PemItem::Certificate(certificate)) => Some(certificate),
-            _ => None,
-        }));
-        if certificates.len() == before {
-            return Err(refused("there is none in PEM format".to_owned()));
+        let unusable = |reason: String| ImageError::Authority { file: file.clone(), reason };
+        let pem = fs::read(file).map_err(|error| unusable(error.to_string()))?;
+
+        let count_before = certificates.len();
+        for item in parse_pem(&pem).flatten() {
+            if let PemItem::Certificate(certificate) = item {
+                certificates.push(certificate);
+            }
+        }
+        if certificates.len() == count_before {
+            return Err(unusable("there is none in PEM format".to_owned()));
         }
     }
     Ok(certificates)

@@ -1,34 +1,40 @@
-//! Digests, by which registries and the cache call content. They are never made from text that was
-//! not checked, because they become file names.
+//! The SHA-256 digests by which registries and the cache name content. A digest is always validated
+//! when it is parsed, because it becomes a file name.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::fmt;
 
-/// The SHA-256 of some content, as 64 small hexadecimal digits.
+/// The number of hexadecimal digits in a SHA-256 digest.
+const HEX_LENGTH: usize = 64;
+
+/// The SHA-256 of some content, in lower-case hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(super) struct Digest(String);
 
 impl Digest {
-    /// Reads `sha256:…`. Nothing else is in use.
+    /// Parses `sha256:…`. No other algorithm is in use.
     pub(super) fn parse(text: &str) -> Option<Self> {
         let hex = text.strip_prefix("sha256:")?;
-        (hex.len() == 64 && hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')))
-            .then(|| Self(hex.to_owned()))
+        let is_lower_case_hex = hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+        if hex.len() != HEX_LENGTH || !is_lower_case_hex {
+            return None;
+        }
+        Some(Self(hex.to_owned()))
     }
 
-    /// The digest of `content`.
+    /// Computes the digest of `content`.
     pub(super) fn of(content: &[u8]) -> Self {
         Self::finished(Sha256::new_with_prefix(content))
     }
 
-    /// The digest of everything that `hasher` was given.
+    /// Returns the digest of all bytes that were written to `hasher`.
     pub(super) fn finished(hasher: Sha256) -> Self {
         Self(hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect())
     }
 
-    /// Without `sha256:`; a file name.
+    /// Returns the digits without `sha256:`. They are safe to use as a file name.
     pub(super) fn hex(&self) -> &str {
         &self.0
     }

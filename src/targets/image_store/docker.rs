@@ -1,34 +1,37 @@
-//! Images that Docker on this machine has, such as those that were built here. Docker's own program
-//! is asked, because it knows where Docker is.
+//! Copies images from the Docker on this machine into the cache, such as those that were built
+//! here. It runs the `docker` client, because that knows how to reach the daemon.
 
 use super::{ImageError, Store, digest::Digest, reference::Reference, store::Record};
 use serde_json::Value;
 use std::{
     io::{self, Read as _},
-    path::PathBuf,
-    process::{ChildStdout, Command, Stdio},
+    path::{Path, PathBuf},
+    process::{ChildStdout, Command, ExitStatus, Stdio},
     sync::{Arc, OnceLock, mpsc},
     thread,
     time::Duration,
 };
 
-/// The label of images that were made from programs of this machine, to stand for the one that it
-/// names.
+/// The label of a stand-in: an image that was built from programs of this machine. Its value names
+/// the image that the stand-in replaces.
 pub const STANDS_FOR: &str = "redis-conformance.io/stands-for";
-/// The daemon may first have to start, or to wake its virtual machine.
-const INSPECT: Duration = Duration::from_secs(30);
-/// An image may have gigabytes.
-const SAVE: Duration = Duration::from_secs(600);
-/// How clients say that there is no such image. The second is Podman's.
-const ABSENT: [&str; 3] = ["no such image", "image not known", "invalid reference format"];
-/// How clients report an error that the daemon sent, with a message and without one.
-const DAEMON_ERROR: [&str; 2] = ["response from daemon", "request returned"];
 
-/// The program that talks to Docker.
+/// The daemon may first have to start, or to wake its virtual machine.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// An image may have gigabytes.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// How clients say that there is no such image. The second text is Podman's.
+const NO_IMAGE_TEXTS: [&str; 3] = ["no such image", "image not known", "invalid reference format"];
+/// How clients report an error that the daemon sent, with a message and without one.
+const DAEMON_ERROR_TEXTS: [&str; 2] = ["response from daemon", "request returned"];
+
+/// A command-line client for Docker.
 #[derive(Clone, Debug)]
 pub struct Docker {
     program: PathBuf,
-    /// Set by the first timeout, so that a daemon that hangs is waited for once.
+    /// The message of the first timeout. Later commands fail with it at once, so a daemon that
+    /// hangs is waited for only once.
     timed_out: Arc<OnceLock<String>>,
 }
 
@@ -39,21 +42,36 @@ pub(crate) enum Lookup {
     Taken,
     /// Docker has no such image.
     Absent,
-    /// Docker's image does not run on this machine, for this reason.
+    /// Docker's image is for another platform. Holds the error message.
     Foreign(String),
-    /// The client reaches no daemon, with this message.
+    /// The client reaches no daemon. Holds the client's error message.
     Unreachable(String),
 }
 
-/// Why a command of Docker has no result.
-enum Failure {
-    /// The client's error message.
+/// Why a `docker` command has no result. Each variant holds the error message.
+enum DockerCommandError {
     Failed(String),
     TimedOut(String),
 }
 
+impl DockerCommandError {
+    fn into_message(self) -> String {
+        match self {
+            Self::Failed(message) | Self::TimedOut(message) => message,
+        }
+    }
+}
+
+/// The result of a `docker` command that ran to its end.
+struct DockerOutput<T> {
+    /// The value that was read from standard output.
+    value: T,
+    /// The client's error message, if the command failed.
+    error_message: Option<String>,
+}
+
 impl Docker {
-    /// Docker as this program reaches it.
+    /// Creates a client that runs `program`.
     #[must_use]
     pub fn by(program: PathBuf) -> Self {
         Self { program, timed_out: Arc::default() }
@@ -61,110 +79,129 @@ impl Docker {
 
     /// Whether an error message of the client says that Docker has no such image.
     pub(crate) fn lacks_image(message: &str) -> bool {
-        ABSENT.iter().any(|words| message.to_lowercase().contains(words))
+        NO_IMAGE_TEXTS.iter().any(|text| message.to_lowercase().contains(text))
     }
 
     /// Whether Docker has the image, and not only a stand-in for it. An error counts as yes: a pull
     /// could replace the user's build.
     #[cfg(feature = "docker")]
     pub(crate) fn may_have(&self, image: &str) -> bool {
-        match self.inspect(image, INSPECT) {
+        match self.inspect(image, INSPECT_TIMEOUT) {
             Ok(Ok(description)) => !Self::describes_stand_in(image, &description),
-            Err(Failure::Failed(message)) => !Self::lacks_image(&message),
-            Ok(Err(_)) | Err(Failure::TimedOut(_)) => true,
+            Err(DockerCommandError::Failed(message)) => !Self::lacks_image(&message),
+            Ok(Err(_)) | Err(DockerCommandError::TimedOut(_)) => true,
         }
     }
 
-    /// The id of the image that Docker has under this name, unless that is a stand-in.
+    /// Returns the id of the image that Docker has under this name, unless that is a stand-in.
     pub(crate) fn id_of(&self, image: &str) -> Option<String> {
         let name = Reference::parse(image).ok()?.to_string();
-        let description = self.inspect(&name, INSPECT).ok()?.ok()?;
+        let Ok(Ok(description)) = self.inspect(&name, INSPECT_TIMEOUT) else { return None };
         if Self::describes_stand_in(&name, &description) {
             return None;
         }
         description[0]["Id"].as_str().map(str::to_owned)
     }
 
+    /// Whether the output of `docker image inspect` is that of a stand-in for `image`.
     fn describes_stand_in(image: &str, description: &Value) -> bool {
-        description[0]["Config"]["Labels"][STANDS_FOR]
-            .as_str()
-            .is_some_and(|label| Self::is_stand_in(image, label))
+        let label = description[0]["Config"]["Labels"][STANDS_FOR].as_str();
+        label.is_some_and(|label| Self::is_stand_in(image, label))
     }
 
-    /// Whether an image whose label [`STANDS_FOR`] has this value is a stand-in. An image that is
-    /// built from one inherits the label.
+    /// Whether `image` is a stand-in, given the value of its label [`STANDS_FOR`]. Having the label
+    /// is not enough: an image that is built from a stand-in inherits it.
     pub(crate) fn is_stand_in(image: &str, label: &str) -> bool {
-        Reference::parse(label)
-            .is_ok_and(|label| Reference::parse(image).is_ok_and(|image| image == label))
-    }
-
-    /// Runs `docker image VERB IMAGE`, and returns what `read` makes of its output. If the command
-    /// fails, its message comes with that.
-    fn run<T: Send + 'static>(
-        &self,
-        [verb, image]: [&str; 2],
-        timeout: Duration,
-        read: impl FnOnce(ChildStdout) -> T + Send + 'static,
-    ) -> Result<(T, Option<String>), Failure> {
-        if let Some(message) = self.timed_out.get() {
-            return Err(Failure::TimedOut(message.clone()));
+        match (Reference::parse(label), Reference::parse(image)) {
+            (Ok(label), Ok(image)) => image == label,
+            _ => false,
         }
-        let failed = |error: io::Error| {
-            Failure::Failed(format!("{} cannot be run: {error}", self.program.display()))
-        };
-        let mut command = Command::new(&self.program);
-        command
-            .args(["image", verb, image])
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        let mut child = command.spawn().map_err(failed)?;
-        let (stdout, mut stderr) =
-            child.stdout.take().zip(child.stderr.take()).expect("both are piped");
-        let (sender, receiver) = mpsc::channel();
-        thread::spawn(move || {
-            let (output, mut message) = (read(stdout), Vec::new());
-            sender.send(stderr.read_to_end(&mut message).map(|_| (output, message))).is_ok()
-        });
-        let Ok(ended) = receiver.recv_timeout(timeout) else {
-            child.kill().and_then(|()| child.wait()).map_err(failed)?;
-            let message = self.timed_out.get_or_init(|| {
-                format!("`docker image {verb}` did not end within {} s", timeout.as_secs())
-            });
-            return Err(Failure::TimedOut(message.clone()));
-        };
-        let (status, (output, message)) = (child.wait().map_err(failed)?, ended.map_err(failed)?);
-        let message =
-            String::from_utf8_lossy(&message).split_whitespace().collect::<Vec<_>>().join(" ");
-        Ok((
-            output,
-            (!status.success()).then(|| {
-                if message.is_empty() { format!("docker ended with {status}") } else { message }
-            }),
-        ))
     }
 
-    /// Docker's description of an image. No template is used: the names of fields and the handling
-    /// of absent ones differ between clients.
+    /// Runs `docker image inspect`. The inner result is that of parsing its output.
+    ///
+    /// No `--format` template is used: the names of fields and the handling of absent ones differ
+    /// between clients.
     fn inspect(
         &self,
         image: &str,
         timeout: Duration,
-    ) -> Result<serde_json::Result<Value>, Failure> {
-        let (description, message) = self.run(["inspect", image], timeout, |mut output| {
-            let mut text = Vec::new();
-            output
-                .read_to_end(&mut text)
-                .map_err(serde_json::Error::io)
-                .and_then(|_| serde_json::from_slice(&text))
-        })?;
-        message.map_or(Ok(description), |message| Err(Failure::Failed(message)))
+    ) -> Result<serde_json::Result<Value>, DockerCommandError> {
+        let output = self.run("inspect", image, timeout, read_json)?;
+        match output.error_message {
+            Some(message) => Err(DockerCommandError::Failed(message)),
+            None => Ok(output.value),
+        }
+    }
+
+    /// Runs `docker image VERB IMAGE`, and passes its standard output to `read_stdout`.
+    fn run<T: Send + 'static>(
+        &self,
+        verb: &str,
+        image: &str,
+        timeout: Duration,
+        read_stdout: impl FnOnce(ChildStdout) -> T + Send + 'static,
+    ) -> Result<DockerOutput<T>, DockerCommandError> {
+        if let Some(message) = self.timed_out.get() {
+            return Err(DockerCommandError::TimedOut(message.clone()));
+        }
+
+        let cannot_run = |error: io::Error| {
+            DockerCommandError::Failed(format!("{} cannot be run: {error}", self.program.display()))
+        };
+        let mut child = Command::new(&self.program)
+            .args(["image", verb, image])
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .map_err(cannot_run)?;
+
+        // The pipes are read on another thread, so that this one can wait with a timeout.
+        let stdout = child.stdout.take().expect("both are piped");
+        let mut stderr = child.stderr.take().expect("both are piped");
+        let (sender, receiver) = mpsc::channel();
+        thread::spawn(move || {
+            let value = read_stdout(stdout);
+            let mut error_text = Vec::new();
+            let result = stderr.read_to_end(&mut error_text).map(|_| (value, error_text));
+            // After a timeout the receiver is gone.
+            let _ = sender.send(result);
+        });
+
+        let Ok(result) = receiver.recv_timeout(timeout) else {
+            child.kill().map_err(cannot_run)?;
+            child.wait().map_err(cannot_run)?;
+            let message = self.timed_out.get_or_init(|| {
+                format!("`docker image {verb}` did not end within {} s", timeout.as_secs())
+            });
+            return Err(DockerCommandError::TimedOut(message.clone()));
+        };
+
+        let status = child.wait().map_err(cannot_run)?;
+        let (value, error_text) = result.map_err(cannot_run)?;
+        Ok(DockerOutput { value, error_message: failure_message(status, &error_text) })
     }
 }
 
+fn read_json(mut stdout: ChildStdout) -> serde_json::Result<Value> {
+    let mut text = Vec::new();
+    stdout.read_to_end(&mut text).map_err(serde_json::Error::io)?;
+    serde_json::from_slice(&text)
+}
+
+/// Returns the standard error of a failed command as one line. `None` if the command succeeded.
+fn failure_message(status: ExitStatus, stderr: &[u8]) -> Option<String> {
+    if status.success() {
+        return None;
+    }
+    let message = String::from_utf8_lossy(stderr).split_whitespace().collect::<Vec<_>>().join(" ");
+    Some(if message.is_empty() { format!("docker ended with {status}") } else { message })
+}
+
 impl Store {
-    /// Takes the image from Docker into the cache, unless it is there already. Says whether Docker
-    /// has it; `None` if no daemon can be reached.
+    /// Copies an image from Docker into the cache, unless the cache has it already. Returns whether
+    /// Docker has the image, or `None` if no daemon can be reached.
     ///
     /// # Errors
     /// [`ImageError`] when Docker answers with an error or hangs, or its image cannot be used.
@@ -176,67 +213,101 @@ impl Store {
         })
     }
 
-    /// The same, with the reason why Docker's image is not used.
+    /// Like [`Store::take_from`], but also returns the reason why Docker's image is not used.
     pub(crate) fn look_up(&self, docker: &Docker, reference: &str) -> Result<Lookup, ImageError> {
         let reference = Reference::parse(reference)?;
-        // What Docker saves by its digest has no name, and registries have it.
+        // An image that Docker saves by its digest has no name, and its registry has it anyway.
         if reference.digest.is_some() {
             return Ok(Lookup::Absent);
         }
+
         let name = reference.to_string();
-        let refused = |reason: String| ImageError::Docker { reference: name.clone(), reason };
-        let description = match docker.inspect(&name, INSPECT) {
-            Ok(description) => description
-                .map_err(|error| refused(format!("its description cannot be read: {error}")))?,
-            Err(Failure::Failed(message)) if Docker::lacks_image(&message) => {
+        let description = match docker.inspect(&name, INSPECT_TIMEOUT) {
+            Ok(Ok(description)) => description,
+            Ok(Err(error)) => {
+                return Err(docker_error(
+                    &name,
+                    format!("its description cannot be read: {error}"),
+                ));
+            }
+            Err(DockerCommandError::Failed(message)) if Docker::lacks_image(&message) => {
                 return Ok(Lookup::Absent);
             }
-            Err(Failure::Failed(message))
-                if !DAEMON_ERROR.iter().any(|words| message.contains(words)) =>
-            {
+            Err(DockerCommandError::Failed(message)) if !is_from_daemon(&message) => {
                 return Ok(Lookup::Unreachable(message));
             }
-            Err(Failure::Failed(message) | Failure::TimedOut(message)) => {
-                return Err(refused(message));
-            }
+            Err(error) => return Err(docker_error(&name, error.into_message())),
         };
         if Docker::describes_stand_in(&name, &description) {
             return Ok(Lookup::Absent);
         }
-        // Podman leaves out the algorithm.
-        let id = description[0]["Id"]
-            .as_str()
-            .and_then(|id| Digest::parse(&format!("sha256:{}", id.trim_start_matches("sha256:"))));
-        let id = id.ok_or_else(|| refused("its description has no id".to_owned()))?;
-        let file = self.record_file(&name);
-        if self.record(&file).is_some_and(|record| record.is_saved && record.digest == id) {
+
+        let Some(id) = image_id(&description) else {
+            return Err(docker_error(&name, "its description has no id".to_owned()));
+        };
+        let record_file = self.record_file(&name);
+        let cached = self.record(&record_file);
+        if cached.is_some_and(|record| record.is_saved && record.digest == id) {
             return Ok(Lookup::Taken);
         }
+        self.copy_from_docker(docker, &name, id, &record_file)
+    }
+
+    /// Loads the output of `docker image save` into the cache, and records Docker's id for it.
+    fn copy_from_docker(
+        &self,
+        docker: &Docker,
+        name: &str,
+        id: Digest,
+        record_file: &Path,
+    ) -> Result<Lookup, ImageError> {
         let store = self.clone();
-        let saved = docker.run(["save", &name], SAVE, move |archive| store.load(archive));
-        let names = match saved
-            .map_err(|(Failure::Failed(message) | Failure::TimedOut(message))| refused(message))?
-        {
-            (Err(foreign @ ImageError::Platform { .. }), _) => {
-                return Ok(Lookup::Foreign(foreign.to_string()));
+        let output = docker
+            .run("save", name, SAVE_TIMEOUT, move |archive| store.load(archive))
+            .map_err(|error| docker_error(name, error.into_message()))?;
+        let loaded_names = match (output.value, output.error_message) {
+            (Err(error @ ImageError::Platform { .. }), _) => {
+                return Ok(Lookup::Foreign(error.to_string()));
             }
             // Docker's message says why the archive is incomplete.
             (Ok(_) | Err(ImageError::Archive { .. }), Some(message)) => {
-                return Err(refused(message));
+                return Err(docker_error(name, message));
             }
             (loaded, _) => loaded?,
         };
-        let record = self.record(&file).filter(|_| names.contains(&name));
-        let record = record.ok_or_else(|| refused("its archive does not name it".to_owned()))?;
-        // With the containerd store, the id is the digest of an index and not that of the
-        // configuration.
-        self.write_record(&file, &Record { digest: id, ..record })
+
+        let was_loaded = loaded_names.iter().any(|loaded| loaded == name);
+        let record = match self.record(record_file) {
+            Some(record) if was_loaded => record,
+            _ => return Err(docker_error(name, "its archive does not name it".to_owned())),
+        };
+
+        // Loading has recorded the digest of the configuration. With the containerd image store,
+        // Docker's id is the digest of an index instead.
+        self.write_record(record_file, &Record { digest: id, ..record })
             .map_err(|cause| ImageError::writing(&name, &self.directory, cause))?;
         Ok(Lookup::Taken)
     }
 }
 
+/// Whether an error message of the client shows that a daemon has answered.
+fn is_from_daemon(message: &str) -> bool {
+    DAEMON_ERROR_TEXTS.iter().any(|text| message.contains(text))
+}
+
+/// Returns the id in the output of `docker image inspect`.
+fn image_id(description: &Value) -> Option<Digest> {
+    // Podman leaves out the algorithm.
+    let hex = description[0]["Id"].as_str()?.trim_start_matches("sha256:");
+    Digest::parse(&format!("sha256:{hex}"))
+}
+
+fn docker_error(reference: &str, reason: String) -> ImageError {
+    ImageError::Docker { reference: reference.to_owned(), reason }
+}
+
 // `tests/exclusive/docker/images.rs` has the tests with Docker itself.
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -263,7 +334,7 @@ mod tests {
         let docker = Docker::by(program);
         assert!(matches!(
             docker.inspect("redis:7", Duration::from_secs(1)),
-            Err(Failure::TimedOut(_))
+            Err(DockerCommandError::TimedOut(_))
         ));
         let error = store.take_from(&docker, "redis:8").unwrap_err().to_string();
         assert!(

@@ -1,4 +1,4 @@
-//! The download of one blob, which goes on where a broken connection left it.
+//! Downloads one blob, and resumes at the same offset when the connection breaks.
 
 use super::{
     ImageError,
@@ -9,46 +9,51 @@ use crate::base::wait;
 use std::io::{self, Read};
 use ureq::BodyReader;
 
-/// The content of a blob. Each error of `read` holds an [`ImageError`].
+/// A reader of a blob in a registry. Each error of `read` wraps an [`ImageError`].
 pub(super) struct Download<'a> {
     registry: &'a Registry,
     blob: &'a Descriptor,
+    /// The response that is being read. `None` if the next read needs a new request.
     body: Option<BodyReader<'static>>,
+    /// The number of bytes that were read so far.
     received: u64,
 }
 
 impl<'a> Download<'a> {
-    /// Sends no request yet.
+    /// Prepares the download. The first read sends the request.
     pub(super) fn new(registry: &'a Registry, blob: &'a Descriptor) -> Self {
         Self { registry, blob, body: None, received: 0 }
     }
 
-    /// Asks for the bytes that are missing.
+    /// Requests the bytes that are still missing.
     fn connect(&self) -> Result<BodyReader<'static>, ImageError> {
-        let (body, start) = self.registry.blob(&self.blob.digest, self.received)?;
-        let mut body = body.into_reader();
-        let mut known = body.by_ref().take(self.received - start);
-        io::copy(&mut known, &mut io::sink())
+        let response = self.registry.blob(&self.blob.digest, self.received)?;
+        let mut body = response.body.into_reader();
+
+        // A registry that ignores the range sends the blob from its start.
+        let mut already_received = body.by_ref().take(self.received - response.offset);
+        io::copy(&mut already_received, &mut io::sink())
             .map_err(|error| self.registry.connection.interruption(&error))?;
         Ok(body)
     }
 
-    /// One attempt. It keeps the connection only if that gave bytes.
+    /// Makes one attempt to read. The connection is kept only if it delivered bytes.
     fn read_once(&mut self, buffer: &mut [u8]) -> Result<usize, ImageError> {
         let mut body = match self.body.take() {
             Some(body) => body,
             None => self.connect()?,
         };
+
         let length = loop {
             match body.read(buffer) {
+                Ok(length) => break length,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                // Only the end of the response is missing. The digest decides.
+                // Only the end of the response is missing. The digest shows if the blob is intact.
                 Err(_) if self.received >= self.blob.size => break 0,
-                read => {
-                    break read.map_err(|error| self.registry.connection.interruption(&error))?;
-                }
+                Err(error) => return Err(self.registry.connection.interruption(&error)),
             }
         };
+
         if length > 0 {
             self.received += length as u64;
             self.body = Some(body);
@@ -56,13 +61,13 @@ impl<'a> Download<'a> {
         Ok(length)
     }
 
-    /// Whether another connection may bring more than this attempt did.
+    /// Whether a new connection may deliver more than this attempt did.
     fn may_resume(&self, attempt: &Result<usize, ImageError>) -> bool {
         match attempt {
-            // A response without a length does not show that it was cut.
+            // A response without `Content-Length` ends without an error when it is cut off.
             Ok(length) => *length == 0 && self.received < self.blob.size,
             Err(ImageError::Interrupted { .. }) => true,
-            // A host that has sent nothing yet is down, and is waited for once.
+            // A host that has sent nothing yet is down, and is waited for only once.
             Err(ImageError::Silent { .. } | ImageError::Unreachable { .. }) => self.received > 0,
             Err(_) => false,
         }
@@ -70,14 +75,20 @@ impl<'a> Download<'a> {
 }
 
 impl Read for Download<'_> {
-    /// Each call has all attempts, so a download that makes progress never gives up.
+    /// Each call gets the full number of attempts, so a download that makes progress never gives
+    /// up.
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut attempt = self.read_once(buffer);
         for pause in PAUSES {
             if !self.may_resume(&attempt) {
                 break;
             }
-            tracing::warn!(blob = %self.blob.digest, received = self.received, ?pause, "the download broke, and is resumed");
+            tracing::warn!(
+                blob = %self.blob.digest,
+                received = self.received,
+                ?pause,
+                "the download broke, and is resumed"
+            );
             wait::block(pause);
             attempt = self.read_once(buffer);
         }

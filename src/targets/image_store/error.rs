@@ -1,5 +1,5 @@
-//! Why there is no image. Each message says what happened, where, and what to do; none holds a
-//! password or a token.
+//! The errors of pulling, loading and unpacking an image. Each message says what happened, where,
+//! and what to do. No message contains a password or a token.
 
 use crate::manifest::ImageRef;
 use std::{
@@ -8,43 +8,48 @@ use std::{
     time::Duration,
 };
 
-/// Why an image cannot be had.
+/// Why an image is not available.
 #[derive(Debug, thiserror::Error)]
 pub enum ImageError {
-    /// It cannot be the name of an image.
+    /// The text is not a valid image reference.
     #[error("`{reference}` is not the name of an image: {reason}")]
     Reference {
-        /// As it was given.
+        /// The text, as it was given.
         reference: String,
-        /// What is wrong with it.
+        /// The rule that the text breaks.
         reason: &'static str,
     },
+
     /// A mirror's address cannot be used.
     #[error(
-        "the mirror of {registry} has no usable address; write it as `https://HOST[:PORT][/FOLDER]`, without a login"
+        "the mirror of {registry} has no usable address; write it as \
+         `https://HOST[:PORT][/FOLDER]`, without a login"
     )]
     Mirror {
-        /// The registry that it stands for.
+        /// The registry that the mirror replaces.
         registry: String,
     },
-    /// What a mirror is to stand for is no registry.
+
+    /// A key under `mirrors` is not the name of a registry.
     #[error(
         "`{registry}` is not the name of a registry; write it under `mirrors` as in the names of \
          images, such as `docker.io`"
     )]
     Mirrored {
-        /// As it was given.
+        /// The key, as it was given.
         registry: String,
     },
-    /// A file of certificates cannot be used.
+
+    /// A file of CA certificates cannot be used.
     #[error("the certificates in {} cannot be used: {reason}", file.display())]
     Authority {
         /// The file.
         file: PathBuf,
-        /// What is wrong with it.
+        /// Why the file cannot be used.
         reason: String,
     },
-    /// It is not in the cache, and no registry may be asked.
+
+    /// The image is not in the cache, and may not be pulled.
     #[error(
         "{reference} is not in the cache, and {reason}; pull it first, while the registry can be \
          reached"
@@ -52,18 +57,20 @@ pub enum ImageError {
     NotCached {
         /// The image.
         reference: String,
-        /// Why it is not pulled.
+        /// Why the image may not be pulled.
         reason: &'static str,
     },
+
     /// There is no connection to the registry.
     #[error("the registry {host} cannot be reached: {reason}")]
     Unreachable {
         /// The registry.
         host: String,
-        /// What went wrong, and what to do.
+        /// The cause, and what to do.
         reason: String,
     },
-    /// The connection broke each time.
+
+    /// The connection broke on every attempt.
     #[error(
         "the connection to the registry {host} broke several times; check the network, and try \
          again"
@@ -72,17 +79,22 @@ pub enum ImageError {
         /// The registry.
         host: String,
     },
-    /// The registry stopped to answer.
+
+    /// The registry stopped responding.
     #[error("the registry {host} sent nothing for {} s; try again", silence.as_secs())]
     Silent {
         /// The registry.
         host: String,
-        /// How long it was waited for.
+        /// The timeout that expired.
         silence: Duration,
     },
-    /// The registry wants to know who asks, or refuses whom it knows.
-    #[error("{host} does not give {reference} {}; run `docker login {host}` or `podman login {host}`, or check the image's name",
-        if *known { "to the user who is logged in" } else { "without a login" })]
+
+    /// The registry requires a login, or refuses the one that was sent.
+    #[error(
+        "{host} does not give {reference} {}; run `docker login {host}` or `podman login {host}`, \
+         or check the image's name",
+        if *known { "to the user who is logged in" } else { "without a login" }
+    )]
     Login {
         /// The registry.
         host: String,
@@ -91,34 +103,40 @@ pub enum ImageError {
         /// Whether a login was found and sent.
         known: bool,
     },
-    /// A login that exists cannot be read.
+
+    /// A stored login cannot be decoded.
     #[error("the stored login for {host} is damaged; run `docker login {host}` again")]
     Credentials {
         /// The registry.
         host: String,
     },
+
     /// The registry has no such image.
-    #[error("{host} has no image {reference}{}", Hint { reference, near })]
+    #[error("{host} has no image {reference}{}", UnknownImageHint { reference, near })]
     Unknown {
         /// The registry.
         host: String,
         /// The image.
         reference: String,
-        /// Tags of the same repository that are called nearly so.
+        /// Similar tags of the same repository.
         near: Vec<String>,
     },
-    /// The registry has sent enough for now.
-    #[error("{host} refuses more pulls for now (status 429); {}",
-        if *known { "wait, or use a mirror" } else { "wait, or run `docker login`: users who are logged in may pull more" })]
+
+    /// The registry's rate limit is reached.
+    #[error("{host} refuses more pulls for now (status 429); {}", rate_limit_advice(*known))]
     Limit {
         /// The registry.
         host: String,
         /// Whether a login was found and sent.
         known: bool,
     },
-    /// The registry has trouble of its own.
-    #[error("{host} answers {reference} with status {status}{}; {}", code.as_deref().map(|code| format!(" ({code})")).unwrap_or_default(),
-        if *status < 500 { "check the registry's address" } else { "try again later" })]
+
+    /// The registry responds with any other error status.
+    #[error(
+        "{host} answers {reference} with status {status}{}; {}",
+        code.as_deref().map(|code| format!(" ({code})")).unwrap_or_default(),
+        if *status < 500 { "check the registry's address" } else { "try again later" }
+    )]
     Status {
         /// The registry.
         host: String,
@@ -126,10 +144,11 @@ pub enum ImageError {
         reference: String,
         /// The HTTP status.
         status: u16,
-        /// The registry's own code: `TOOMANYREQUESTS`.
+        /// The registry's own error code, such as `TOOMANYREQUESTS`.
         code: Option<String>,
     },
-    /// What came is not what was asked for.
+
+    /// A manifest or blob has the wrong size or digest.
     #[error(
         "{host} sent damaged data for {reference}: {reason}; try again, and if it stays so, push \
          the image again"
@@ -139,44 +158,52 @@ pub enum ImageError {
         host: String,
         /// The image.
         reference: String,
-        /// Which data, and what is wrong.
+        /// Which data is damaged, and how.
         reason: String,
     },
-    /// It was made for other machines.
-    #[error("{reference} has no image for {wanted}{}", if there.is_empty() { String::new() } else { format!(", only for {}", there.join(", ")) })]
+
+    /// The image was built only for other platforms.
+    #[error(
+        "{reference} has no image for {wanted}{}",
+        if there.is_empty() { String::new() } else { format!(", only for {}", there.join(", ")) }
+    )]
     Platform {
         /// The image.
         reference: String,
-        /// This machine: `linux/amd64`.
+        /// The platform of this machine, such as `linux/amd64`.
         wanted: String,
-        /// What the image was made for.
+        /// The platforms that the image was built for.
         there: Vec<String>,
     },
-    /// It is not an image that can be run.
+
+    /// The reference does not lead to an image that can be run.
     #[error("{reference} cannot be run: {reason}")]
     Unsupported {
         /// The image.
         reference: String,
-        /// Why, and what to do.
+        /// The cause, and what to do.
         reason: String,
     },
-    /// One of its layers cannot be unpacked.
+
+    /// A layer of the image cannot be unpacked.
     #[error("a layer of {reference} cannot be unpacked: {reason}")]
     Layer {
         /// The image.
         reference: String,
-        /// The entry, and what is wrong with it.
+        /// The entry of the layer, and what is wrong with it.
         reason: String,
     },
+
     /// An archive of images cannot be read.
     #[error(
         "the archive holds no images that can be used: {reason}; write one with `docker save \
          --output FILE IMAGE`"
     )]
     Archive {
-        /// What is wrong with it.
+        /// Why the archive cannot be used.
         reason: String,
     },
+
     /// Docker on this machine answers with an error, or hangs.
     #[error(
         "Docker fails to give {reference}: {reason}; restart Docker, or stop it to test the \
@@ -185,30 +212,36 @@ pub enum ImageError {
     Docker {
         /// The image.
         reference: String,
-        /// Docker's words.
+        /// Docker's error message.
         reason: String,
     },
-    /// There is no room for it.
-    #[error("no space is left for {reference} in {}; remove images with `redis-conformance images rm`, or make room", directory.display())]
+
+    /// The disk or the user's quota is full.
+    #[error(
+        "no space is left for {reference} in {}; remove images with `redis-conformance images \
+         rm`, or make room",
+        directory.display()
+    )]
     Full {
         /// The image.
         reference: String,
-        /// The cache.
+        /// The directory of the cache.
         directory: PathBuf,
     },
-    /// The cache cannot be used.
+
+    /// The cache cannot be read or written.
     #[error("the image cache {} cannot be used", directory.display())]
     Cache {
-        /// Where it lies.
+        /// The directory of the cache.
         directory: PathBuf,
-        /// The system's words.
+        /// The operating system's error.
         #[source]
         cause: io::Error,
     },
 }
 
 impl ImageError {
-    /// What it means that something of `reference` cannot be written to the cache.
+    /// Converts an I/O error in the cache: to `Full` if space ran out, and otherwise to `Cache`.
     pub(super) fn writing(reference: &impl ToString, cache: &Path, cause: io::Error) -> Self {
         match cause.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
@@ -218,7 +251,8 @@ impl ImageError {
         }
     }
 
-    /// Whether the registry gave no answer, so that another try may help, or an image of the cache.
+    /// Whether the registry is unavailable for now. Another attempt may then help, and a cached
+    /// image may be used instead.
     #[must_use]
     pub fn is_outage(&self) -> bool {
         match self {
@@ -232,13 +266,22 @@ impl ImageError {
     }
 }
 
+fn rate_limit_advice(has_login: bool) -> &'static str {
+    if has_login {
+        "wait, or use a mirror"
+    } else {
+        "wait, or run `docker login`: users who are logged in may pull more"
+    }
+}
+
 /// The advice for an image that its registry lacks.
-struct Hint<'a> {
+struct UnknownImageHint<'a> {
     reference: &'a str,
+    /// Similar tags of the same repository.
     near: &'a [String],
 }
 
-impl fmt::Display for Hint<'_> {
+impl fmt::Display for UnknownImageHint<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(copy) = ImageRef::parse(self.reference).withdrawn_to() {
             return write!(
@@ -249,7 +292,7 @@ impl fmt::Display for Hint<'_> {
         }
         match self.near {
             [] => f.write_str("; check its name and tag"),
-            near => write!(f, "; did you mean the tag {}?", near.join(" or ")),
+            tags => write!(f, "; did you mean the tag {}?", tags.join(" or ")),
         }
     }
 }

@@ -1,23 +1,23 @@
-//! Images of the cache for a container or for Docker. Nothing is unpacked, so it also works on
-//! macOS.
+//! Exports images from the cache: as files to copy into a container, or as an archive for `docker
+//! load`. Nothing is unpacked, so this also works on macOS.
 
 use super::{
     ImageError, Progress, Pull, Registries, Store, lock, manifest::Manifest, reference::Reference,
     store::Record,
 };
-use std::{io, path::PathBuf};
+use std::{io, iter, path::PathBuf};
 
 /// An image whose blobs are in the cache and intact.
 pub(crate) struct Downloaded {
     store: Store,
     record: Record,
     manifest: Manifest,
-    /// Keeps other processes from removing it.
+    /// Keeps other processes from removing the image.
     _lock: lock::Lock,
 }
 
 impl Store {
-    /// As [`Store::image`], without unpacking.
+    /// Like [`Store::image`], but does not unpack the image.
     pub(crate) fn download(
         &self,
         reference: &str,
@@ -26,46 +26,44 @@ impl Store {
         progress: &dyn Fn(Progress),
     ) -> Result<Downloaded, ImageError> {
         let reference = Reference::parse(reference)?;
-        let unusable = |cause| ImageError::writing(&reference, &self.directory, cause);
-        self.remove_leftovers().map_err(unusable)?;
-        let lock = lock::shared(&self.directory.join("lock")).map_err(unusable)?;
+        let cache_error = |cause| ImageError::writing(&reference, &self.directory, cause);
+        self.remove_leftovers().map_err(cache_error)?;
+        let lock = lock::shared(&self.lock_file()).map_err(cache_error)?;
 
         // The first attempt removes damaged layers, and the second one pulls them.
         for _ in 0..2 {
-            let (record, _) = self.resolve(&reference, policy, registries, progress)?;
-            let manifest = self.manifest(&record.manifest).map_err(unusable)?;
-            if self.blobs().check(&manifest.layers).map_err(unusable)? {
+            let record = self.resolve(&reference, policy, registries, progress)?.record;
+            let manifest = self.manifest(&record.manifest).map_err(cache_error)?;
+            let are_layers_intact = self.blobs().check(&manifest.layers).map_err(cache_error)?;
+            if are_layers_intact {
                 return Ok(Downloaded { store: self.clone(), record, manifest, _lock: lock });
             }
         }
-        Err(unusable(io::Error::other("its files change after they are written")))
+        Err(cache_error(io::Error::other("its files change after they are written")))
     }
 }
 
 impl Downloaded {
-    /// The files of its configuration and its layers.
-    fn blobs(&self) -> impl Iterator<Item = PathBuf> {
-        [&self.manifest.config]
-            .into_iter()
+    /// Returns the paths of the image's configuration and then of its layers.
+    fn blob_paths(&self) -> impl Iterator<Item = PathBuf> {
+        iter::once(&self.manifest.config)
             .chain(&self.manifest.layers)
             .map(|blob| self.store.blobs().path(&blob.digest))
     }
 
-    /// Whether it came from Docker or an archive.
+    /// Whether the image came from Docker or an archive.
     #[cfg(feature = "docker")]
     pub(crate) fn is_saved(&self) -> bool {
         self.record.is_saved
     }
 
-    /// The files that another cache at the same path needs for it.
+    /// Returns the files that another cache at the same path needs to have this image.
     #[cfg(feature = "docker")]
     pub(crate) fn files(&self) -> Vec<PathBuf> {
-        self.blobs()
-            .chain([
-                self.store.blobs().path(&self.record.manifest),
-                self.store.record_file(&self.record.reference),
-            ])
-            .collect()
+        let mut files: Vec<PathBuf> = self.blob_paths().collect();
+        files.push(self.store.blobs().path(&self.record.manifest));
+        files.push(self.store.record_file(&self.record.reference));
+        files
     }
 
     /// Writes an archive for `docker load`.
@@ -73,16 +71,25 @@ impl Downloaded {
     pub(crate) fn save(&self, file: impl io::Write) -> io::Result<()> {
         let mut archive = tar::Builder::new(file);
         let mut names = Vec::new();
-        for (number, blob) in self.blobs().enumerate() {
-            names.push(format!("blob-{number}"));
-            archive.append_path_with_name(blob, &names[number])?;
+        for (number, path) in self.blob_paths().enumerate() {
+            let name = format!("blob-{number}");
+            archive.append_path_with_name(path, &name)?;
+            names.push(name);
         }
 
-        let table = serde_json::json!([{ "Config": names[0], "RepoTags": [self.record.reference], "Layers": names[1..] }]).to_string();
+        let config_name = &names[0];
+        let layer_names = &names[1..];
+        let manifest = serde_json::json!([{
+            "Config": config_name,
+            "RepoTags": [self.record.reference],
+            "Layers": layer_names
+        }]);
+        let manifest = manifest.to_string();
+
         let mut header = tar::Header::new_gnu();
-        header.set_size(table.len() as u64);
+        header.set_size(manifest.len() as u64);
         header.set_mode(0o644);
-        archive.append_data(&mut header, "manifest.json", table.as_bytes())?;
+        archive.append_data(&mut header, "manifest.json", manifest.as_bytes())?;
         archive.finish()
     }
 }

@@ -1,70 +1,78 @@
-//! A registry for tests of failures and token logins. It serves what it is given, on this machine
-//! only, and remembers what it was asked.
+//! A fake registry for tests of failures and token logins. It listens on the loopback address,
+//! serves the content that a test gives it, and records the requests.
 
-use super::digest::Digest;
+use super::{digest::Digest, manifest::Platform};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
     io::{BufRead, BufReader, Read, Write},
     net::{TcpListener, TcpStream},
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread,
 };
 use tar::{Builder, EntryType, Header};
 
-/// What it is asked: `GET /v2/…`, and the headers with small names.
+/// A request that the fake registry has received.
 #[derive(Clone, Debug)]
 pub(super) struct Request {
+    /// The method and the path: `GET /v2/…`.
     pub(super) line: String,
+    /// The headers, by their names in lower case.
     pub(super) headers: BTreeMap<String, String>,
 }
 
-/// What it says: a status, headers and a body.
+/// A response: the status, the headers and the body. With a header named `Silence`, the connection
+/// stays open after the body.
 pub(super) type Answer = (u16, Vec<(&'static str, String)>, Vec<u8>);
-type Rule = Box<dyn Fn(&Request) -> Option<Answer> + Send>;
+
+/// Returns a response for a request, or `None` to let the registry respond as usual.
+type ResponseRule = Box<dyn Fn(&Request) -> Option<Answer> + Send>;
 
 #[derive(Default)]
-struct State {
-    /// By path.
+struct FakeRegistryState {
+    /// The bodies to serve, by path.
     contents: BTreeMap<String, Vec<u8>>,
-    rule: Option<Rule>,
-    asked: Vec<Request>,
+    rule: Option<ResponseRule>,
+    requests: Vec<Request>,
 }
 
-/// Answers as long as the tests run.
+/// A handle to a fake registry. The registry runs until the test process exits.
 #[derive(Clone)]
 pub(super) struct Fake {
-    /// `127.0.0.1:…`.
+    /// `127.0.0.1:PORT`.
     pub(super) host: String,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<FakeRegistryState>>,
 }
 
 impl Fake {
     pub(super) fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let fake = Self { host: listener.local_addr().unwrap().to_string(), state: Arc::default() };
-        let state = Arc::clone(&fake.state);
-        thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let state = Arc::clone(&state);
-                thread::spawn(move || answer(stream, &state));
-            }
-        });
+        let server = fake.clone();
+        thread::spawn(move || server.accept_connections(&listener));
         fake
     }
 
-    /// Serves an image with these layers as `name:tag`; gives the digest of its manifest.
+    /// Serves an image with these layers as `name:tag`. Returns the digest of its manifest.
     pub(super) fn push(&self, name: &str, tag: &str, layers: &[Vec<u8>]) -> Digest {
-        let config = json!({ "os": "linux", "architecture": super::manifest::Platform::here().architecture, "config": { "User": "7", "Cmd": [tag] } });
-        let blob = |content: &[u8]| {
-            let digest = Digest::of(content);
-            self.serve(&format!("/v2/{name}/blobs/{digest}"), content);
-            json!({ "digest": digest, "size": content.len() })
-        };
-        let manifest = json!({ "config": blob(config.to_string().as_bytes()), "layers": layers.iter().map(|layer| blob(layer)).collect::<Vec<_>>() });
-        self.push_manifest(name, tag, &manifest)
+        let config = json!({
+            "os": "linux",
+            "architecture": Platform::here().architecture,
+            "config": { "User": "7", "Cmd": [tag] }
+        });
+        let config = self.push_blob(name, config.to_string().as_bytes());
+        let layers: Vec<Value> = layers.iter().map(|layer| self.push_blob(name, layer)).collect();
+        self.push_manifest(name, tag, &json!({ "config": config, "layers": layers }))
     }
 
+    /// Serves a blob in the repository `name`. Returns its descriptor.
+    fn push_blob(&self, name: &str, content: &[u8]) -> Value {
+        let digest = Digest::of(content);
+        self.serve(&format!("/v2/{name}/blobs/{digest}"), content);
+        json!({ "digest": digest, "size": content.len() })
+    }
+
+    /// Serves a manifest or an index under its tag and its digest. Returns the digest.
     pub(super) fn push_manifest(&self, name: &str, tag: &str, manifest: &Value) -> Digest {
         let text = manifest.to_string();
         let digest = Digest::of(text.as_bytes());
@@ -78,74 +86,89 @@ impl Fake {
         self.state().contents.insert(path.to_owned(), content.to_owned());
     }
 
-    /// What `rule` answers goes before what is served.
+    /// Sets a rule whose responses take precedence over the served content.
     pub(super) fn answers(&self, rule: impl Fn(&Request) -> Option<Answer> + Send + 'static) {
         self.state().rule = Some(Box::new(rule));
     }
 
-    /// What it was asked since the last time.
+    /// Returns the recorded requests, and forgets them.
     pub(super) fn asked(&self) -> Vec<Request> {
-        std::mem::take(&mut self.state().asked)
+        std::mem::take(&mut self.state().requests)
     }
 
-    /// The same without headers.
+    /// Returns the method and path of each recorded request, and forgets the requests.
     pub(super) fn lines(&self) -> Vec<String> {
         self.asked().into_iter().map(|request| request.line).collect()
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, FakeRegistryState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    fn accept_connections(&self, listener: &TcpListener) {
+        for stream in listener.incoming().flatten() {
+            let server = self.clone();
+            thread::spawn(move || server.handle_connection(stream));
+        }
+    }
+
+    fn handle_connection(&self, mut stream: TcpStream) {
+        let request = read_request(&stream);
+        let (method, path) = request.line.split_once(' ').unwrap_or_default();
+        let (status, headers, body) = self.record_and_respond(&request, path);
+        let has_header = |wanted: &str| headers.iter().any(|(name, _)| *name == wanted);
+
+        let mut head = format!("HTTP/1.1 {status} x\r\nConnection: close\r\n");
+        if !has_header("Content-Length") {
+            head += &format!("Content-Length: {}\r\n", body.len());
+        }
+        for (name, value) in &headers {
+            head += &format!("{name}: {value}\r\n");
+        }
+
+        // Errors are ignored, because the client may be gone.
+        let _ = stream.write_all(format!("{head}\r\n").as_bytes());
+        if method != "HEAD" {
+            let _ = stream.write_all(&body);
+        }
+        if has_header("Silence") {
+            // Send nothing more until the client gives up.
+            let _ = stream.read(&mut [0]);
+        }
+    }
+
+    fn record_and_respond(&self, request: &Request, path: &str) -> Answer {
+        let mut state = self.state();
+        state.requests.push(request.clone());
+
+        if let Some(rule) = &state.rule
+            && let Some(response) = rule(request)
+        {
+            return response;
+        }
+        let Some(content) = state.contents.get(path) else { return (404, Vec::new(), Vec::new()) };
+        let headers = vec![("Docker-Content-Digest", Digest::of(content).to_string())];
+        (200, headers, content.clone())
+    }
 }
 
-fn answer(mut stream: TcpStream, state: &Mutex<State>) {
-    let mut lines = BufReader::new(stream.try_clone().unwrap()).lines().map_while(Result::ok);
-    let line = lines.next().unwrap_or_default();
-    let line = line.strip_suffix(" HTTP/1.1").unwrap_or(&line).to_owned();
-    let headers = lines.by_ref().take_while(|line| !line.is_empty());
-    let headers = headers
-        .filter_map(|line| {
-            line.split_once(": ").map(|(name, value)| (name.to_lowercase(), value.to_owned()))
-        })
-        .collect();
-    let request = Request { line, headers };
-    let (method, path) = request.line.split_once(' ').unwrap_or_default();
-    let (status, headers, body) = {
-        let mut state = state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.asked.push(request.clone());
-        let served = || {
-            state.contents.get(path).map(|content| {
-                (
-                    200,
-                    vec![("Docker-Content-Digest", Digest::of(content).to_string())],
-                    content.clone(),
-                )
-            })
-        };
-        state.rule.as_ref().and_then(|rule| rule(&request)).or_else(served).unwrap_or((
-            404,
-            Vec::new(),
-            Vec::new(),
-        ))
-    };
-    let mut head = format!("HTTP/1.1 {status} x\r\nConnection: close\r\n");
-    if !headers.iter().any(|(name, _)| *name == "Content-Length") {
-        head += &format!("Content-Length: {}\r\n", body.len());
+/// Reads the request line and the headers. A body is ignored.
+fn read_request(stream: &TcpStream) -> Request {
+    let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
+    let first_line = lines.next().unwrap_or_default();
+    let line = first_line.strip_suffix(" HTTP/1.1").unwrap_or(&first_line).to_owned();
+
+    let mut headers = BTreeMap::new();
+    for header in lines.take_while(|header| !header.is_empty()) {
+        if let Some((name, value)) = header.split_once(": ") {
+            headers.insert(name.to_lowercase(), value.to_owned());
+        }
     }
-    for (name, value) in &headers {
-        head += &format!("{name}: {value}\r\n");
-    }
-    // The client may be gone.
-    let _ = stream.write_all(format!("{head}\r\n").as_bytes());
-    let _ = stream.write_all(if method == "HEAD" { &[] } else { &body });
-    if headers.iter().any(|(name, _)| *name == "Silence") {
-        // Says nothing more until the other side gives up.
-        let _ = stream.read(&mut [0]);
-    }
+    Request { line, headers }
 }
 
-/// A layer with these entries: path, kind, and content or target. Paths are written as they are,
-/// however bad.
+/// Builds a layer. Each entry has a path, a type, and the file's content or the link's target.
+/// Paths are written unchecked, so that tests can use invalid ones.
 pub(super) fn layer(entries: &[(&str, EntryType, &str)]) -> Vec<u8> {
     let mut archive = Builder::new(Vec::new());
     for (path, kind, text) in entries {
@@ -156,11 +179,12 @@ pub(super) fn layer(entries: &[(&str, EntryType, &str)]) -> Vec<u8> {
         header.set_uid(0);
         header.set_gid(0);
         header.set_mtime(1_000_000_000);
-        let links = matches!(kind, EntryType::Symlink | EntryType::Link);
-        if links {
+
+        let is_link = matches!(kind, EntryType::Symlink | EntryType::Link);
+        if is_link {
             header.as_old_mut().linkname[..text.len()].copy_from_slice(text.as_bytes());
         }
-        let content = if links { "" } else { text };
+        let content = if is_link { "" } else { text };
         header.set_size(content.len() as u64);
         header.set_cksum();
         archive.append(&header, content.as_bytes()).unwrap();

@@ -1,37 +1,44 @@
-//! Unpacking one layer: it reads an archive, checks it against limits and says to the tree what is
-//! to be made. It touches no file itself.
+//! Unpacks one layer of an image: reads its tar archive, checks it against size limits, and passes
+//! each entry to a [`Tree`], which writes the files.
 //!
-//! Extended attributes are left out. An overlay takes some of them for its own notes, and a hostile
-//! image could write those.
+//! Extended attributes are left out. An overlay file system uses some of them for its own state,
+//! and a hostile image could set those.
 
 use super::{
     compression::decompressed,
     tree::{Attributes, Tree},
 };
 use std::{
+    borrow::Cow,
     cell::Cell,
     ffi::OsStr,
     io::{self, BufRead, Read},
     os::unix::ffi::OsStrExt,
     path::{Path, PathBuf},
 };
-use tar::{Archive, Entry, EntryType};
+use tar::{Archive, Entry, EntryType, Header};
 
-/// Names and extensions of one entry. They are kept in memory.
-const HEADERS: u64 = 1 << 20;
-/// Archives consist of these.
-const BLOCK: u64 = 512;
-const WHITEOUT: &[u8] = b".wh.";
-const OPAQUE: &[u8] = b".wh..wh..opq";
+/// The limit for the names and extended headers of one entry, which are kept in memory.
+const MAX_HEADER_BYTES: u64 = 1 << 20;
+/// A tar archive consists of blocks of this size.
+const TAR_BLOCK_BYTES: u64 = 512;
+/// A longer path is shortened in messages.
+const MAX_PRINTED_PATH_CHARS: usize = 100;
 
-/// What an image may take; far more than one needs, and less than it takes to fill a machine.
+/// An entry `.wh.NAME` is a whiteout: it removes the `NAME` of lower layers.
+const WHITEOUT_PREFIX: &[u8] = b".wh.";
+/// An entry of this name removes everything that lower layers have in its folder.
+const OPAQUE_WHITEOUT: &[u8] = b".wh..wh..opq";
+
+/// Limits for an unpacked image. The defaults are far more than an image needs, and less than it
+/// takes to fill a machine.
 #[derive(Clone, Debug)]
 pub(super) struct Limits {
-    /// Entries of all layers.
+    /// The number of entries in all layers.
     pub(super) entries: u64,
-    /// Bytes of all layers.
+    /// The size of all layers.
     pub(super) bytes: u64,
-    /// Bytes of one file.
+    /// The size of one file.
     pub(super) file: u64,
 }
 
@@ -41,117 +48,148 @@ impl Default for Limits {
     }
 }
 
-/// Unpacks `layer` over what `tree` has. `left` is what the image may still take.
-pub(super) fn unpack(layer: impl BufRead, tree: &mut Tree, left: &mut Limits) -> io::Result<()> {
-    tree.next_layer();
-    let allowed = Cell::new(0);
-    let mut archive =
-        Archive::new(Metered { content: decompressed(layer)?, length: 0, allowed: &allowed });
-    let mut entries = archive.entries()?;
-    loop {
-        allowed.set(HEADERS);
-        let Some(entry) = entries.next() else { return Ok(()) };
-        let mut entry = entry?;
-        let name = printable(&entry.path_bytes());
-        left.entries = left.entries.checked_sub(1).ok_or_else(|| too_much("entries"))?;
-        left.bytes = left.bytes.checked_sub(entry.size()).ok_or_else(|| too_much("bytes"))?;
-        if entry.size() > left.file {
-            return Err(too_much(&format!("bytes in {name}")));
+impl Limits {
+    /// Subtracts one entry of this size. `name` is for the error message.
+    fn consume(&mut self, name: &str, size: u64) -> io::Result<()> {
+        self.entries = self.entries.checked_sub(1).ok_or_else(|| too_many("entries"))?;
+        self.bytes = self.bytes.checked_sub(size).ok_or_else(|| too_many("bytes"))?;
+        if size > self.file {
+            return Err(too_many(&format!("bytes in {name}")));
         }
-        allowed.set(entry.size().saturating_add(HEADERS));
-        let made = apply(&mut entry, tree).and_then(|()| io::copy(&mut entry, &mut io::sink()));
-        made.map_err(|error| io::Error::new(error.kind(), format!("{name}: {error}")))?;
+        Ok(())
     }
 }
 
-fn apply(entry: &mut Entry<'_, impl Read>, tree: &mut Tree) -> io::Result<()> {
-    let path = inside(&entry.path_bytes())?;
+/// Unpacks `layer` on top of the layers that `tree` has, and subtracts its entries from
+/// `remaining`.
+pub(super) fn unpack(
+    layer: impl BufRead,
+    tree: &mut Tree,
+    remaining: &mut Limits,
+) -> io::Result<()> {
+    tree.next_layer();
+    let allowance = Cell::new(0);
+    let reader =
+        MeteredReader { content: decompressed(layer)?, position: 0, allowance: &allowance };
+    let mut archive = Archive::new(reader);
+    let mut entries = archive.entries()?;
+
+    loop {
+        allowance.set(MAX_HEADER_BYTES);
+        let Some(entry) = entries.next() else { return Ok(()) };
+        let mut entry = entry?;
+        let name = printable_path(&entry.path_bytes());
+        remaining.consume(&name, entry.size())?;
+
+        allowance.set(entry.size().saturating_add(MAX_HEADER_BYTES));
+        let with_name = |error: io::Error| io::Error::new(error.kind(), format!("{name}: {error}"));
+        apply_entry(&mut entry, tree).map_err(with_name)?;
+        // Skip unread content now, or it would count against the next entry's headers.
+        io::copy(&mut entry, &mut io::sink()).map_err(with_name)?;
+    }
+}
+
+fn apply_entry(entry: &mut Entry<'_, impl Read>, tree: &mut Tree) -> io::Result<()> {
+    let path = relative_path(&entry.path_bytes())?;
     let name = path.file_name().unwrap_or_default().as_bytes();
-    if name == OPAQUE {
+    if name == OPAQUE_WHITEOUT {
         return tree.make_opaque(path.parent().unwrap_or(Path::new("")));
     }
-    if let Some(hidden) = name.strip_prefix(WHITEOUT) {
+    if let Some(hidden) = name.strip_prefix(WHITEOUT_PREFIX) {
         return match hidden {
             b"" | b"." | b".." => Err(io::Error::other("it hides no name")),
-            // Notes that one storage driver kept for itself.
-            _ if hidden.starts_with(WHITEOUT) => Ok(()),
+            // A storage driver has kept its own metadata under such names.
+            _ if hidden.starts_with(WHITEOUT_PREFIX) => Ok(()),
             _ => tree.white_out(&path.with_file_name(OsStr::from_bytes(hidden))),
         };
     }
-    let header = entry.header();
-    let number =
-        |number: u64| u32::try_from(number).map_err(|_| io::Error::other("its owner is no user"));
-    let attributes = Attributes {
-        mode: header.mode()? & 0o7777,
-        uid: number(header.uid()?)?,
-        gid: number(header.gid()?)?,
-        modified: header.mtime().unwrap_or_default(),
-    };
-    let target = || entry.link_name_bytes().ok_or_else(|| io::Error::other("it links to nothing"));
-    match header.entry_type() {
+
+    let attributes = read_attributes(entry.header())?;
+    let entry_type = entry.header().entry_type();
+    match entry_type {
         EntryType::Directory => tree.folder(&path, attributes),
-        // As the oldest archives write a folder.
+        // The oldest archives mark a folder only by a trailing slash.
         EntryType::Regular if entry.path_bytes().ends_with(b"/") => tree.folder(&path, attributes),
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-            tree.file(&path, attributes, entry).map(drop)
+            tree.file(&path, attributes, entry)?;
+            Ok(())
         }
         EntryType::Symlink => {
-            tree.link(&path, Path::new(OsStr::from_bytes(&target()?)), attributes)
+            let target = link_target(entry)?;
+            tree.link(&path, Path::new(OsStr::from_bytes(&target)), attributes)
         }
-        EntryType::Link => tree.hard_link(&path, &inside(&target()?)?),
-        // Devices and pipes: a container gets its own. All others are no files.
+        EntryType::Link => {
+            let target = relative_path(&link_target(entry)?)?;
+            tree.hard_link(&path, &target)
+        }
+        // A container gets its own devices and pipes. The remaining types are not files.
         _ => Ok(()),
     }
 }
 
-/// The path from the tree's root.
-fn inside(path: &[u8]) -> io::Result<PathBuf> {
-    let parts = path.split(|byte| *byte == b'/').filter(|part| !part.is_empty() && *part != b".");
-    parts
-        .map(|part| {
-            if part == b".." {
-                Err(io::Error::other("its path leads upwards"))
-            } else {
-                Ok(OsStr::from_bytes(part))
-            }
-        })
-        .collect()
+fn read_attributes(header: &Header) -> io::Result<Attributes> {
+    let to_id = |id: u64| u32::try_from(id).map_err(|_| io::Error::other("its owner is no user"));
+    Ok(Attributes {
+        mode: header.mode()? & 0o7777,
+        uid: to_id(header.uid()?)?,
+        gid: to_id(header.gid()?)?,
+        modified: header.mtime().unwrap_or_default(),
+    })
 }
 
-/// A path for a message: short, and without what a terminal would obey.
-fn printable(path: &[u8]) -> String {
+fn link_target<'a>(entry: &'a Entry<'_, impl Read>) -> io::Result<Cow<'a, [u8]>> {
+    entry.link_name_bytes().ok_or_else(|| io::Error::other("it links to nothing"))
+}
+
+/// Converts a path of the archive into one that is relative to the tree's root. `..` is an error.
+fn relative_path(path: &[u8]) -> io::Result<PathBuf> {
+    let mut relative = PathBuf::new();
+    for component in path.split(|byte| *byte == b'/') {
+        match component {
+            b"" | b"." => {}
+            b".." => return Err(io::Error::other("its path leads upwards")),
+            _ => relative.push(OsStr::from_bytes(component)),
+        }
+    }
+    Ok(relative)
+}
+
+/// Shortens a path for a message, and escapes its control characters.
+fn printable_path(path: &[u8]) -> String {
     let text = String::from_utf8_lossy(path);
-    let start: String = text.chars().take(100).collect();
-    format!("{}{}", start.escape_debug(), if start.len() < text.len() { "…" } else { "" })
+    let start: String = text.chars().take(MAX_PRINTED_PATH_CHARS).collect();
+    let ellipsis = if start.len() < text.len() { "…" } else { "" };
+    format!("{}{ellipsis}", start.escape_debug())
 }
 
-fn too_much(what: &str) -> io::Error {
-    io::Error::other(format!("it has too many {what}"))
+fn too_many(things: &str) -> io::Error {
+    io::Error::other(format!("it has too many {things}"))
 }
 
-/// Reads no more than is allowed at the moment: the headers of an archive can be as large as they
-/// say.
-struct Metered<'a, R> {
+/// A reader that fails when its allowance is used up. Without it, the headers of an archive could
+/// be of any size.
+struct MeteredReader<'a, R> {
     content: R,
-    length: u64,
-    allowed: &'a Cell<u64>,
+    /// The number of bytes that were read so far.
+    position: u64,
+    /// The number of bytes that may still be read. It is reset for each entry.
+    allowance: &'a Cell<u64>,
 }
 
-impl<R: Read> Read for Metered<'_, R> {
+impl<R: Read> Read for MeteredReader<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut length = self.content.read(buffer)?;
-        if length == 0 && !self.length.is_multiple_of(BLOCK) {
-            // Some tools leave the last block of an archive unfilled. Docker does not mind.
-            let missing = BLOCK - self.length % BLOCK;
-            length = io::repeat(0).take(missing).read(buffer)?;
+        if length == 0 && !self.position.is_multiple_of(TAR_BLOCK_BYTES) {
+            // Some tools do not pad the last block of an archive, and Docker accepts that.
+            let padding = TAR_BLOCK_BYTES - self.position % TAR_BLOCK_BYTES;
+            length = io::repeat(0).take(padding).read(buffer)?;
         }
-        self.length += length as u64;
-        self.allowed.set(
-            self.allowed
-                .get()
-                .checked_sub(length as u64)
-                .ok_or_else(|| too_much("bytes in its headers"))?,
-        );
+        self.position += length as u64;
+
+        let Some(allowance) = self.allowance.get().checked_sub(length as u64) else {
+            return Err(too_many("bytes in its headers"));
+        };
+        self.allowance.set(allowance);
         Ok(length)
     }
 }

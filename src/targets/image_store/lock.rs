@@ -1,4 +1,4 @@
-//! Locks between processes. The kernel takes them back from a process that ends, however it ends.
+//! File locks between processes. The kernel releases them when a process exits or is killed.
 
 use nix::{
     errno::Errno,
@@ -10,38 +10,40 @@ use std::{
     path::Path,
 };
 
-/// Unlocks when it is dropped. Closing the file is not enough: a child that another thread is
-/// starting has it open until `exec`.
+/// A lock that is released explicitly on drop. Closing the file would not be enough: a child
+/// process that another thread is starting has the file open until `exec`.
 pub(super) type Lock = Flock<File>;
 
-/// Waits until nobody has `file` exclusively; others may share it.
+/// Takes a shared lock on `file`. Blocks while there is an exclusive one.
 pub(super) fn shared(file: &Path) -> io::Result<Lock> {
-    held(file, FlockArg::LockShared)
+    acquire(file, FlockArg::LockShared)
 }
 
-/// Waits until nobody else has `file`.
+/// Takes an exclusive lock on `file`. Blocks while there is any other lock.
 pub(super) fn exclusive(file: &Path) -> io::Result<Lock> {
-    held(file, FlockArg::LockExclusive)
+    acquire(file, FlockArg::LockExclusive)
 }
 
-/// Takes `file` exclusively, unless others have it now.
+/// Takes an exclusive lock on `file` without blocking. `None` if there is another lock.
 pub(super) fn try_exclusive(file: &Path) -> io::Result<Option<Lock>> {
-    match held(file, FlockArg::LockExclusiveNonblock) {
+    match acquire(file, FlockArg::LockExclusiveNonblock) {
+        Ok(lock) => Ok(Some(lock)),
         Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(None),
-        other => other.map(Some),
+        Err(error) => Err(error),
     }
 }
 
-fn held(file: &Path, how: FlockArg) -> io::Result<Lock> {
+fn acquire(file: &Path, kind: FlockArg) -> io::Result<Lock> {
     loop {
-        match Flock::lock(open(file)?, how) {
+        match Flock::lock(open_or_create(file)?, kind) {
+            Ok(lock) => return Ok(lock),
             Err((_, Errno::EINTR)) => {}
-            other => return other.map_err(|(_, error)| error.into()),
+            Err((_, error)) => return Err(error.into()),
         }
     }
 }
 
-fn open(file: &Path) -> io::Result<File> {
+fn open_or_create(file: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).truncate(false).read(true).write(true).open(file)
 }
 

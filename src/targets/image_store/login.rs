@@ -1,9 +1,10 @@
-//! Logins to registries: it answers a registry's challenge with a password or a token. What it
-//! knows is never printed.
+//! Logs in to a registry: answers its `WWW-Authenticate` challenge with a password or a token.
+//! The credentials are those of `docker login` or `podman login`, and are never printed.
 
 use super::{
     ImageError,
     connection::{Connection, Method},
+    redirects::follow,
     registries::{Endpoint, is_loopback},
 };
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -11,32 +12,44 @@ use docker_credential::{
     CredentialRetrievalError, DockerCredential, get_credential, get_podman_credential,
 };
 use serde::Deserialize;
+use ureq::{Body, http::Response};
 
-/// What a registry wants before it answers. A token is preferred where it takes both.
+const MAX_TOKEN_RESPONSE_BYTES: u64 = 1 << 20;
+
+/// The authentication that a registry asks for. The variants are in rising order of preference: a
+/// token is used if the registry accepts both.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Challenge {
-    /// A name and a password.
+    /// A user name and a password.
     Basic,
-    /// A token that `realm` gives for `service` and `scope`.
+    /// A token for `service` and `scope`, from the token service at the URL `realm`.
     Bearer { realm: String, service: Option<String>, scope: Option<String> },
 }
 
 impl Challenge {
-    /// Reads a header `WWW-Authenticate`.
+    /// Parses a `WWW-Authenticate` header. `None` if it is malformed or has another scheme.
     pub(super) fn parse(header: &str) -> Option<Self> {
-        let (scheme, mut rest) = header.trim().split_once(' ').unwrap_or((header.trim(), ""));
+        let header = header.trim();
+        let (scheme, parameters) = header.split_once(' ').unwrap_or((header, ""));
         if scheme.eq_ignore_ascii_case("basic") {
-            return Some(Self::Basic);
+            Some(Self::Basic)
+        } else if scheme.eq_ignore_ascii_case("bearer") {
+            Self::parse_bearer(parameters)
+        } else {
+            None
         }
-        if !scheme.eq_ignore_ascii_case("bearer") {
-            return None;
-        }
-        let (mut realm, mut service, mut scope) = (None, None, None);
-        while let Some((name, value)) = rest.split_once('=') {
-            let (value, after) = match value.strip_prefix('"') {
-                // A scope holds commas.
+    }
+
+    /// Parses parameters such as `realm="…",service="…",scope="…"`.
+    fn parse_bearer(mut parameters: &str) -> Option<Self> {
+        let mut realm = None;
+        let mut service = None;
+        let mut scope = None;
+        while let Some((name, rest)) = parameters.split_once('=') {
+            let (value, after_value) = match rest.strip_prefix('"') {
+                // A quoted value may contain commas, as a scope does.
                 Some(quoted) => quoted.split_once('"')?,
-                None => value.split_at(value.find(',').unwrap_or(value.len())),
+                None => rest.split_at(rest.find(',').unwrap_or(rest.len())),
             };
             match name.trim_matches([',', ' ']) {
                 "realm" => realm = Some(value.to_owned()),
@@ -44,33 +57,34 @@ impl Challenge {
                 "scope" => scope = Some(value.to_owned()),
                 _ => {}
             }
-            rest = after;
+            parameters = after_value;
         }
         Some(Self::Bearer { realm: realm?, service, scope })
     }
 }
 
-/// Who we are for one registry.
+/// The state of the login to one registry.
 #[derive(Default)]
 pub(super) struct Login {
-    /// Whether the user's files were searched.
+    /// Whether the user's files were already searched for a credential.
     searched: bool,
     credential: Option<DockerCredential>,
     authorization: Option<String>,
 }
 
 impl Login {
-    /// The header that the registry wants with each request, once it has asked for one.
+    /// Returns the `Authorization` header for each request, once the registry has asked for one.
     pub(super) fn authorization(&self) -> Option<&str> {
         self.authorization.as_deref()
     }
 
-    /// Whether the user has a login here, as far as one was needed.
+    /// Whether a credential of the user was found. Always `false` before the first challenge.
     pub(super) fn is_known(&self) -> bool {
         self.credential.is_some()
     }
 
-    /// Gets what `challenge` wants. Looks for the user's login only now: most images need none.
+    /// Obtains the `Authorization` header that `challenge` asks for. The user's credential is
+    /// looked up only now, because most images need none.
     pub(super) fn answer(
         &mut self,
         connection: &Connection,
@@ -78,23 +92,28 @@ impl Login {
         challenge: &Challenge,
     ) -> Result<(), ImageError> {
         if !self.searched {
-            self.credential = find(&connection.host)?;
+            self.credential = find_credential(&connection.host)?;
             self.searched = true;
         }
+
         self.authorization = match challenge {
-            Challenge::Basic => self.password(),
+            Challenge::Basic => self.basic_authorization(),
             Challenge::Bearer { realm, service, scope } => {
-                let query = [("service", service), ("scope", scope)]
-                    .into_iter()
-                    .filter_map(|(name, value)| Some((name, value.as_deref()?)))
-                    .collect();
-                Some(self.token(connection, endpoint, realm, query)?)
+                let mut query = Vec::new();
+                if let Some(service) = service {
+                    query.push(("service", service.as_str()));
+                }
+                if let Some(scope) = scope {
+                    query.push(("scope", scope.as_str()));
+                }
+                Some(self.bearer_authorization(connection, endpoint, realm, &query)?)
             }
         };
         Ok(())
     }
 
-    fn password(&self) -> Option<String> {
+    /// Returns the `Authorization` header with the user's name and password, if there are any.
+    fn basic_authorization(&self) -> Option<String> {
         match &self.credential {
             Some(DockerCredential::UsernamePassword(name, password)) => {
                 Some(format!("Basic {}", STANDARD.encode(format!("{name}:{password}"))))
@@ -103,85 +122,119 @@ impl Login {
         }
     }
 
-    fn token<'a>(
-        &'a self,
+    /// Requests a token from the service at `realm`, and returns the `Authorization` header for it.
+    fn bearer_authorization(
+        &self,
         connection: &Connection,
         endpoint: &Endpoint,
         realm: &str,
-        mut query: Vec<(&str, &'a str)>,
+        query: &[(&str, &str)],
     ) -> Result<String, ImageError> {
-        // Some send both.
-        #[derive(Default, Deserialize)]
-        struct Answer {
-            token: Option<String>,
-            access_token: Option<String>,
-        }
         let (scheme, rest) = realm.split_once("://").unwrap_or_default();
         let host = rest.split(['/', '?']).next().unwrap_or_default();
-        let safe = scheme == "https"
-            || is_loopback(host)
-            || endpoint.origin == format!("{scheme}://{host}");
-        if self.is_known() && !safe {
+        let realm_origin = format!("{scheme}://{host}");
+        let may_get_login =
+            scheme == "https" || is_loopback(host) || endpoint.origin == realm_origin;
+        if self.is_known() && !may_get_login {
             return Err(connection.unreachable("it wants the login sent without encryption"));
         }
-        let mut answer = if let Some(DockerCredential::IdentityToken(token)) = &self.credential {
-            query.extend([
-                ("grant_type", "refresh_token"),
-                ("client_id", "redis-conformance"),
-                ("refresh_token", token),
-            ]);
-            connection.post(realm, &encoded(&query))?
-        } else {
-            let joint = if realm.contains('?') { '&' } else { '?' };
-            let (url, password, origin) = (
-                format!("{realm}{joint}{}", encoded(&query)),
-                self.password(),
-                format!("{scheme}://{host}"),
-            );
-            let login = |url: &str| {
-                password.as_deref().filter(|_| {
-                    url.strip_prefix(&origin).is_some_and(|path| path.starts_with(['/', '?']))
-                })
-            };
-            super::redirects::follow(connection, Method::Get, &url, "application/json", login)?.0
+
+        let response = match &self.credential {
+            Some(DockerCredential::IdentityToken(token)) => {
+                exchange_identity_token(connection, realm, query, token)?
+            }
+            _ => self.request_token(connection, realm, &realm_origin, query)?,
         };
-        if !answer.status().is_success() {
-            return Err(connection.refusal(answer, self.is_known()));
+        if !response.status().is_success() {
+            return Err(connection.refusal(response, self.is_known()));
         }
-        let text = answer.body_mut().with_config().limit(1 << 20).read_to_string();
-        let text = text.map_err(|error| connection.interruption(&error.into_io()))?;
-        let Answer { token, access_token } = serde_json::from_str(&text).unwrap_or_default();
-        token
-            .or(access_token)
-            .map(|token| format!("Bearer {token}"))
-            .ok_or_else(|| connection.unreachable("it gives no token"))
+
+        let token = read_token(connection, response)?;
+        Ok(format!("Bearer {token}"))
+    }
+
+    /// Requests a token with the user's password, or anonymously. The password is not sent along if
+    /// a redirect leaves `realm_origin`.
+    fn request_token(
+        &self,
+        connection: &Connection,
+        realm: &str,
+        realm_origin: &str,
+        query: &[(&str, &str)],
+    ) -> Result<Response<Body>, ImageError> {
+        let separator = if realm.contains('?') { '&' } else { '?' };
+        let url = format!("{realm}{separator}{}", encode_query(query));
+
+        let basic = self.basic_authorization();
+        let authorization_for =
+            |url: &str| if has_origin(url, realm_origin) { basic.as_deref() } else { None };
+        let last = follow(connection, Method::Get, &url, "application/json", authorization_for)?;
+        Ok(last.response)
     }
 }
 
-/// As a query and as a form.
-fn encoded(pairs: &[(&str, &str)]) -> String {
-    let text =
-        |text: &str| -> String {
-            let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte);
-            text.bytes()
-                .map(|byte| {
-                    if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }
-                })
-                .collect()
-        };
-    pairs
-        .iter()
-        .map(|(name, value)| format!("{name}={}", text(value)))
-        .collect::<Vec<_>>()
-        .join("&")
+fn has_origin(url: &str, origin: &str) -> bool {
+    url.strip_prefix(origin).is_some_and(|path| path.starts_with(['/', '?']))
 }
 
-/// The user's login for a registry: Docker's, or else Podman's.
-fn find(host: &str) -> Result<Option<DockerCredential>, ImageError> {
-    // Docker keeps its own registry's under the address of an older interface.
-    let docker = if host == "docker.io" { "https://index.docker.io/v1/" } else { host };
-    for found in [get_credential(docker), get_podman_credential(host)] {
-        match found {
+/// Requests a token in exchange for the user's identity token, which is an OAuth refresh token.
+fn exchange_identity_token(
+    connection: &Connection,
+    realm: &str,
+    query: &[(&str, &str)],
+    identity_token: &str,
+) -> Result<Response<Body>, ImageError> {
+    let mut form = query.to_vec();
+    form.push(("grant_type", "refresh_token"));
+    form.push(("client_id", "redis-conformance"));
+    form.push(("refresh_token", identity_token));
+    connection.post(realm, &encode_query(&form))
+}
+
+/// Reads the token from a successful response of the token service.
+fn read_token(connection: &Connection, mut response: Response<Body>) -> Result<String, ImageError> {
+    // Some services send both fields.
+    #[derive(Default, Deserialize)]
+    struct TokenBody {
+        token: Option<String>,
+        access_token: Option<String>,
+    }
+
+    let text = response
+        .body_mut()
+        .with_config()
+        .limit(MAX_TOKEN_RESPONSE_BYTES)
+        .read_to_string()
+        .map_err(|error| connection.interruption(&error.into_io()))?;
+    let body: TokenBody = serde_json::from_str(&text).unwrap_or_default();
+    body.token.or(body.access_token).ok_or_else(|| connection.unreachable("it gives no token"))
+}
+
+/// Encodes names and values for the query of a URL, or for a form.
+fn encode_query(pairs: &[(&str, &str)]) -> String {
+    let encoded: Vec<String> =
+        pairs.iter().map(|(name, value)| format!("{name}={}", percent_encode(value))).collect();
+    encoded.join("&")
+}
+
+fn percent_encode(text: &str) -> String {
+    let mut encoded = String::new();
+    for byte in text.bytes() {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            encoded.push(char::from(byte));
+        } else {
+            encoded.push_str(&format!("%{byte:02X}"));
+        }
+    }
+    encoded
+}
+
+/// Returns the user's credential for a registry: Docker's, or else Podman's.
+fn find_credential(host: &str) -> Result<Option<DockerCredential>, ImageError> {
+    // Docker stores the credential for Docker Hub under the URL of an older API.
+    let docker_key = if host == "docker.io" { "https://index.docker.io/v1/" } else { host };
+    for result in [get_credential(docker_key), get_podman_credential(host)] {
+        match result {
             Ok(credential) => return Ok(Some(credential)),
             Err(
                 CredentialRetrievalError::CredentialDecodingError
@@ -189,8 +242,8 @@ fn find(host: &str) -> Result<Option<DockerCredential>, ImageError> {
             ) => {
                 return Err(ImageError::Credentials { host: host.to_owned() });
             }
-            // No file, no entry, or a helper that is not installed here or knows no login: as for
-            // everybody who has none.
+            // There is no file or no entry, or the credential helper is not installed or has no
+            // login. All of these mean that the user is not logged in.
             Err(_) => {}
         }
     }
@@ -298,7 +351,7 @@ mod tests {
             wanted(request).or_else(|| Some((307, vec![("Location", place.clone())], Vec::new())))
         });
         assert_eq!(
-            registry(&fake, password()).blob(&blob, 0).unwrap().0.read_to_string().unwrap(),
+            registry(&fake, password()).blob(&blob, 0).unwrap().body.read_to_string().unwrap(),
             "content"
         );
         let sent: Vec<_> = fake

@@ -1,17 +1,19 @@
-//! What registries say about an image: indexes, manifests and the choice of a platform. It reads
-//! bytes and asks nobody.
+//! Parses the manifests and indexes that registries send, and chooses the image for a platform.
+//!
+//! A manifest lists the configuration and the layers of one image. An index lists the manifests of
+//! the same image for several platforms.
 
 use super::digest::Digest;
 use serde::Deserialize;
 use std::{env::consts, fmt};
 
-/// The media types that we understand, as the header `Accept` wants them.
+/// The media types that we understand, as the value of an `Accept` header.
 pub(super) const ACCEPTED: &str = "application/vnd.oci.image.index.v1+json, \
                                    application/vnd.docker.distribution.manifest.list.v2+json, \
                                    application/vnd.oci.image.manifest.v1+json, \
                                    application/vnd.docker.distribution.manifest.v2+json";
 
-/// A piece of content and what is known about it beforehand.
+/// An OCI descriptor: a pointer to a blob or a manifest.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(super) struct Descriptor {
     #[serde(rename = "mediaType", default)]
@@ -22,26 +24,27 @@ pub(super) struct Descriptor {
     pub(super) platform: Option<Platform>,
 }
 
-/// What an image was made for.
+/// The operating system and processor that an image was built for.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(super) struct Platform {
     #[serde(default)]
     pub(super) os: String,
     #[serde(default)]
     pub(super) architecture: String,
+    /// The version of the architecture, such as `v7`.
     #[serde(default)]
     pub(super) variant: Option<String>,
 }
 
-/// One image.
+/// The blobs of one image.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 pub(super) struct Manifest {
     pub(super) config: Descriptor,
-    /// The lowest first.
+    /// The layers, the lowest first.
     pub(super) layers: Vec<Descriptor>,
 }
 
-/// What a reference can lead to.
+/// The document that a registry sends for a tag or a digest.
 #[derive(Debug)]
 pub(super) enum Document {
     /// The same image for several platforms.
@@ -51,8 +54,9 @@ pub(super) enum Document {
 }
 
 impl Document {
-    /// Reads what a registry sent; the error says what it is instead.
+    /// Parses an index or a manifest. The error is a reason for the user.
     pub(super) fn parse(bytes: &[u8]) -> Result<Self, String> {
+        /// The fields of any kind of document. Those that are present show which kind it is.
         #[derive(Deserialize)]
         struct Any {
             #[serde(rename = "schemaVersion", default)]
@@ -61,15 +65,13 @@ impl Document {
             config: Option<Descriptor>,
             layers: Option<Vec<Descriptor>>,
         }
-        let any: Any = serde_json::from_slice(bytes)
+
+        let fields: Any = serde_json::from_slice(bytes)
             .map_err(|error| format!("its manifest cannot be read: {error}"))?;
-        match any {
+        match fields {
             Any { manifests: Some(manifests), .. } => Ok(Self::Index(manifests)),
             Any { config: Some(config), layers: Some(layers), .. } => {
-                // The second comes from a Docker of 2016.
-                if !["", "application/octet-stream"].contains(&config.media_type.as_str())
-                    && !config.media_type.contains("image")
-                {
+                if !is_image_config(&config.media_type) {
                     return Err(format!(
                         "it is not a container image but holds {}",
                         config.media_type.escape_debug()
@@ -85,8 +87,15 @@ impl Document {
     }
 }
 
+/// Whether a configuration of this media type belongs to a container image, and not to another
+/// artifact such as a Helm chart.
+fn is_image_config(media_type: &str) -> bool {
+    // A Docker of 2016 wrote `application/octet-stream`.
+    matches!(media_type, "" | "application/octet-stream") || media_type.contains("image")
+}
+
 impl Platform {
-    /// This machine's, in the words of registries.
+    /// Returns the platform of this machine, with the names that registries use.
     pub(super) fn here() -> Self {
         let (architecture, variant) = match consts::ARCH {
             "x86_64" => ("amd64", None),
@@ -104,48 +113,69 @@ impl Platform {
         }
     }
 
-    /// How well an image for `other` runs here, the best first; `None` if it does not. An ARM runs
-    /// what was made for older ones.
-    pub(super) fn runs(&self, other: &Self) -> Option<u32> {
-        let number = |platform: &Self| {
-            platform
-                .variant
-                .as_deref()
-                .and_then(|variant| variant.strip_prefix('v')?.parse::<u32>().ok())
-        };
-        if (&self.os, &self.architecture) != (&other.os, &other.architecture) {
+    /// Whether a machine of this platform runs an image that was built for `image`.
+    pub(super) fn can_run(&self, image: &Self) -> bool {
+        self.variant_distance(image).is_some()
+    }
+
+    /// Returns by how many variants `image` is older than this platform, or `None` if it does not
+    /// run here. An ARM processor runs images that were built for older ones.
+    fn variant_distance(&self, image: &Self) -> Option<u32> {
+        if self.os != image.os || self.architecture != image.architecture {
             return None;
         }
-        let newest = number(self).unwrap_or(1);
-        newest.checked_sub(number(other).unwrap_or(newest))
+        let own_variant = self.variant_number().unwrap_or(1);
+        let image_variant = image.variant_number().unwrap_or(own_variant);
+        own_variant.checked_sub(image_variant)
+    }
+
+    /// Returns 7 for the variant `v7`.
+    fn variant_number(&self) -> Option<u32> {
+        self.variant.as_deref()?.strip_prefix('v')?.parse().ok()
     }
 }
 
 impl fmt::Display for Platform {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // They come from a registry and go to a terminal.
+        // The fields are escaped, because they come from a registry and go to a terminal.
         write!(f, "{}/{}", self.os.escape_debug(), self.architecture.escape_debug())?;
-        self.variant.as_ref().map_or(Ok(()), |variant| write!(f, "/{}", variant.escape_debug()))
+        if let Some(variant) = &self.variant {
+            write!(f, "/{}", variant.escape_debug())?;
+        }
+        Ok(())
     }
 }
 
-/// The one of `images` that runs best on `machine`, or else the platforms that there are.
+/// Returns the entry of an index that fits `machine` best. If none runs there, the error lists the
+/// platforms that the index has.
 pub(super) fn choose<'a>(
     images: &'a [Descriptor],
     machine: &Platform,
 ) -> Result<&'a Descriptor, Vec<String>> {
-    // Where an index does not say it, the image's configuration does.
-    let fit = |image: &&Descriptor| {
-        image.platform.as_ref().map_or(Some(u32::MAX), |platform| machine.runs(platform))
-    };
-    images.iter().filter(|image| fit(image).is_some()).min_by_key(fit).ok_or_else(|| {
-        // Attestations lie beside images, for the platform `unknown`.
-        let platforms = images
-            .iter()
-            .filter_map(|image| image.platform.as_ref())
-            .filter(|platform| platform.os != "unknown");
-        platforms.map(ToString::to_string).collect()
-    })
+    images
+        .iter()
+        .filter(|image| rank(image, machine).is_some())
+        .min_by_key(|image| rank(image, machine))
+        .ok_or_else(|| platform_names(images))
+}
+
+/// Ranks an entry of an index; the lowest number fits best. `None` if it does not run on `machine`.
+fn rank(image: &Descriptor, machine: &Platform) -> Option<u32> {
+    match &image.platform {
+        Some(platform) => machine.variant_distance(platform),
+        // This is the last resort. The image's configuration will name its platform.
+        None => Some(u32::MAX),
+    }
+}
+
+fn platform_names(images: &[Descriptor]) -> Vec<String> {
+    images
+        .iter()
+        .filter_map(|image| image.platform.as_ref())
+        // An index lists attestations beside the images, under the platform `unknown`.
+        .filter(|platform| platform.os != "unknown")
+        .map(ToString::to_string)
+        .collect()
 }
 
 #[cfg(test)]

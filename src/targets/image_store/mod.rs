@@ -1,8 +1,8 @@
 //! Container images without a daemon: an unpacked root file system and its configuration for a
 //! reference. It runs nothing and mounts nothing.
 //!
-//! A reference leads to a [`Store`], a cache that asks a registry for what it lacks. Where
-//! registries are and how they are reached is in [`Registries`].
+//! Start at [`Store`], a cache that pulls the images that it lacks from their registries.
+//! [`Registries`] has the settings for those pulls: mirrors, CA certificates and timeouts.
 
 mod account;
 mod blobs;

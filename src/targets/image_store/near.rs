@@ -1,19 +1,24 @@
-//! Tags that were perhaps meant. It compares words and knows no registry.
+//! Suggests tags for one that a registry does not have.
 
 use std::cmp::Reverse;
 
-/// At most three of `tags` that begin most like `tag`, the nearest first.
-pub(super) fn near(tag: &str, mut tags: Vec<String>) -> Vec<String> {
-    let shared = |other: &str| {
-        tag.bytes()
-            .zip(other.bytes())
-            .take_while(|(ours, theirs)| ours.eq_ignore_ascii_case(theirs))
-            .count()
-    };
-    tags.retain(|other| shared(other) > 0 || other == "latest");
-    tags.sort_by_cached_key(|other| (Reverse(shared(other)), other.len(), other.clone()));
-    tags.truncate(3);
+const MAX_SUGGESTIONS: usize = 3;
+
+/// Returns those of `tags` that share the longest prefix with `wanted`, the best match first.
+/// `latest` is a candidate even without a common prefix.
+pub(super) fn near(wanted: &str, mut tags: Vec<String>) -> Vec<String> {
+    tags.retain(|tag| common_prefix_length(wanted, tag) > 0 || tag == "latest");
+    tags.sort_by_cached_key(|tag| {
+        (Reverse(common_prefix_length(wanted, tag)), tag.len(), tag.clone())
+    });
+    tags.truncate(MAX_SUGGESTIONS);
     tags
+}
+
+/// Counts the leading bytes that are equal, ignoring case.
+fn common_prefix_length(left: &str, right: &str) -> usize {
+    let pairs = left.bytes().zip(right.bytes());
+    pairs.take_while(|(left, right)| left.eq_ignore_ascii_case(right)).count()
 }
 
 #[cfg(test)]

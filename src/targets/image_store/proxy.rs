@@ -3,50 +3,67 @@
 use std::net::IpAddr;
 use ureq::http::Uri;
 
-/// The proxy's address; `None` for a direct connection.
-pub(super) fn of(url: &str, variable: impl Fn(&str) -> Option<String>) -> Option<String> {
-    let variable = |name: &str| {
-        [name.to_owned(), name.to_lowercase()]
-            .iter()
-            .find_map(|name| variable(name).filter(|value| !value.is_empty()))
-    };
+/// Returns the address of the proxy for `url`, or `None` for a direct connection. `environment`
+/// returns the value of an environment variable.
+pub(super) fn of(url: &str, environment: impl Fn(&str) -> Option<String>) -> Option<String> {
     let uri: Uri = url.parse().ok()?;
-    let (name, port) =
-        if uri.scheme_str() == Some("https") { ("HTTPS_PROXY", 443) } else { ("HTTP_PROXY", 80) };
-    let (host, port) =
-        (uri.host()?.trim_matches(['[', ']']).to_lowercase(), uri.port_u16().unwrap_or(port));
+    let is_https = uri.scheme_str() == Some("https");
+    let host = uri.host()?.trim_matches(['[', ']']).to_lowercase();
+    let default_port = if is_https { 443 } else { 80 };
+    let port = uri.port_u16().unwrap_or(default_port);
+
     let is_local =
         host == "localhost" || host.parse::<IpAddr>().is_ok_and(|address| address.is_loopback());
-    let exceptions = variable("NO_PROXY").unwrap_or_default().to_lowercase();
-    variable(name).filter(|_| {
-        !is_local && !exceptions.split(',').any(|entry| exempts(entry.trim(), &host, port))
-    })
+    let no_proxy = read_variable(&environment, "NO_PROXY").unwrap_or_default().to_lowercase();
+    if is_local || no_proxy.split(',').any(|entry| exempts(entry.trim(), &host, port)) {
+        return None;
+    }
+
+    let variable = if is_https { "HTTPS_PROXY" } else { "HTTP_PROXY" };
+    read_variable(&environment, variable)
 }
 
+/// Reads a variable by its name in upper case, or else in lower case. An empty value is ignored.
+fn read_variable(environment: &impl Fn(&str) -> Option<String>, name: &str) -> Option<String> {
+    let non_empty = |name: &str| environment(name).filter(|value| !value.is_empty());
+    non_empty(name).or_else(|| non_empty(&name.to_lowercase()))
+}
+
+/// Whether an entry of `NO_PROXY` matches a host and port. An entry is `*`, a network in CIDR
+/// notation, or an address or domain with an optional port.
 fn exempts(entry: &str, host: &str, port: u16) -> bool {
-    if let Some((network, length)) = entry.split_once('/') {
-        let is_within = || {
-            let differing = match (network.parse().ok()?, host.parse().ok()?) {
-                (IpAddr::V4(network), IpAddr::V4(host)) => {
-                    (network.to_bits() ^ host.to_bits()).leading_zeros()
-                }
-                (IpAddr::V6(network), IpAddr::V6(host)) => {
-                    (network.to_bits() ^ host.to_bits()).leading_zeros()
-                }
-                _ => return None,
-            };
-            Some(differing >= length.parse().ok()?)
-        };
-        return is_within().unwrap_or(false);
+    if let Some((network, prefix_length)) = entry.split_once('/') {
+        return is_in_network(host, network, prefix_length);
     }
-    let name = entry.strip_suffix(&format!(":{port}")).unwrap_or(entry).trim_matches(['[', ']']);
-    let is_below = host
-        .strip_suffix(name.trim_start_matches(['*', '.']))
-        .is_some_and(|rest| rest.ends_with('.'));
-    entry == "*"
-        || entry == host
-        || name == host
-        || is_below && !name.is_empty() && host.parse::<IpAddr>().is_err()
+    if entry == "*" || entry == host {
+        return true;
+    }
+
+    let without_port = entry.strip_suffix(&format!(":{port}")).unwrap_or(entry);
+    let name = without_port.trim_matches(['[', ']']);
+    name == host || is_subdomain(host, name)
+}
+
+fn is_in_network(host: &str, network: &str, prefix_length: &str) -> bool {
+    let common_bits = match (network.parse::<IpAddr>(), host.parse::<IpAddr>()) {
+        (Ok(IpAddr::V4(network)), Ok(IpAddr::V4(host))) => {
+            (network.to_bits() ^ host.to_bits()).leading_zeros()
+        }
+        (Ok(IpAddr::V6(network)), Ok(IpAddr::V6(host))) => {
+            (network.to_bits() ^ host.to_bits()).leading_zeros()
+        }
+        _ => return false,
+    };
+    prefix_length.parse::<u32>().is_ok_and(|length| common_bits >= length)
+}
+
+/// Whether `host` is a name below `domain`, which may begin with `.` or `*.`.
+fn is_subdomain(host: &str, domain: &str) -> bool {
+    if domain.is_empty() || host.parse::<IpAddr>().is_ok() {
+        return false;
+    }
+    let suffix = domain.trim_start_matches(['*', '.']);
+    host.strip_suffix(suffix).is_some_and(|labels| labels.ends_with('.'))
 }
 
 #[cfg(test)]

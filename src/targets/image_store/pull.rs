@@ -1,4 +1,5 @@
-//! Pulling an image: from a reference to everything that the cache needs of it. It unpacks nothing.
+//! Pulls an image into the cache: resolves its reference to the manifest for this machine, and
+//! downloads the configuration and the layers. It unpacks nothing.
 
 use super::{
     ImageError,
@@ -7,108 +8,179 @@ use super::{
     digest::Digest,
     download::Download,
     login::Login,
-    manifest::{Document, Manifest, Platform, choose},
+    manifest::{Descriptor, Document, Manifest, Platform, choose},
     reference::Reference,
     registries::Registries,
-    registry::Registry,
+    registry::{FetchedManifest, Registry},
 };
 use std::fs;
 
-/// So many indexes may lead to one another.
-const INDEXES: usize = 4;
+/// The number of indexes that may lead to one another.
+const MAX_INDEX_DEPTH: usize = 4;
 
-/// How far an image is.
+/// The progress of downloading or unpacking an image.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
-    /// What is done with it.
+    /// The current stage.
     pub stage: Stage,
-    /// Bytes that this is done with.
+    /// The number of bytes that this stage has processed.
     pub done: u64,
-    /// Bytes in all, as they are sent; 0 if that is unknown.
+    /// The total number of bytes, as the registry sends them; 0 if that is unknown.
     pub total: u64,
 }
 
-/// What is done with an image.
+/// A stage in getting an image ready.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// It comes from the registry.
+    /// The image is being downloaded from the registry.
     Download,
-    /// Its files are written.
+    /// The image's files are being written.
     Unpack,
 }
 
-/// What a reference means: the digest that the registry gave for it, and that of the manifest for
-/// this machine.
-pub(super) type Found = (Digest, Digest);
+/// The digests that a reference resolves to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct PulledDigests {
+    /// The digest of the index or manifest that the registry sent for the reference.
+    pub(super) digest: Digest,
+    /// The digest of the manifest for this machine.
+    pub(super) manifest: Digest,
+}
 
-/// Pulls what the cache does not have. `known` is what the reference meant before.
+/// Pulls the parts of an image that the cache lacks. `previous` is the result of an earlier pull;
+/// if the reference still resolves to it, nothing is downloaded.
 pub(super) fn pull(
     blobs: &Blobs<'_>,
     registries: &Registries,
     reference: &Reference,
-    known: Option<&Found>,
+    previous: Option<&PulledDigests>,
     progress: &dyn Fn(Progress),
-) -> Result<Found, ImageError> {
+) -> Result<PulledDigests, ImageError> {
     let registry = Registry::new(registries, reference, Login::default())?;
     let version = reference.version();
-    let near = |error| {
-        if reference.digest.is_some() { error } else { registry.with_tags(error, &version) }
-    };
-    if let Some(known) = known
-        && registry.digest(&version).map_err(near)? == known.0
-    {
-        return Ok(known.clone());
-    }
-    let unsupported = |reason| ImageError::Unsupported { reference: reference.to_string(), reason };
-    let (digest, mut bytes) = registry.manifest(&version).map_err(near)?;
-    let mut own = digest.clone();
-    let machine = Platform::here();
-    let other = |there| ImageError::Platform {
-        reference: reference.to_string(),
-        wanted: machine.to_string(),
-        there,
-    };
-    for _ in 0..INDEXES {
-        let Document::Index(images) = Document::parse(&bytes).map_err(unsupported)? else { break };
-        let chosen = choose(&images, &machine).map_err(other)?;
-        (own, bytes) = registry.manifest(&chosen.digest.to_string())?;
-    }
-    let Document::Image(manifest) = Document::parse(&bytes).map_err(unsupported)? else {
-        return Err(unsupported(format!("its indexes are nested more than {INDEXES} levels deep")));
-    };
-    let unwritable = |cause| ImageError::writing(reference, blobs.cache, cause);
-    blobs.keep(&own, &bytes).map_err(unwritable)?;
+    let is_tag = reference.digest.is_none();
+    let suggest_tags = |error| if is_tag { registry.with_tags(error, &version) } else { error };
 
-    let Manifest { config, layers } = &manifest;
-    let total = layers.iter().fold(config.size, |total, layer| total.saturating_add(layer.size));
-    let mut received = 0;
-    progress(Progress { stage: Stage::Download, done: received, total });
-    for (number, blob) in [config].into_iter().chain(layers).enumerate() {
-        let came = |bytes| {
-            received += bytes;
-            progress(Progress { stage: Stage::Download, done: received, total });
-        };
-        blobs.fetch(blob, Download::new(&registry, blob), came).map_err(
-            |failure| match failure {
-                Failure::Received(error) => error
-                    .downcast::<ImageError>()
-                    .unwrap_or_else(|error| registry.connection.interruption(&error)),
-                Failure::Damaged(reason) => registry.connection.damaged(reason),
-                Failure::Written(cause) => unwritable(cause),
-            },
-        )?;
-        // Before the layers come: an image without an index says only here what it was made for.
-        if number == 0 {
-            let content = fs::read(blobs.path(&blob.digest)).map_err(unwritable)?;
-            let (_, platform) = Config::parse(&content).map_err(|error| {
-                unsupported(format!("its configuration cannot be read: {error}"))
-            })?;
-            if let Some(platform) = platform.filter(|platform| machine.runs(platform).is_none()) {
-                return Err(other(vec![platform.to_string()]));
-            }
-        }
+    if let Some(previous) = previous
+        && registry.digest(&version).map_err(suggest_tags)? == previous.digest
+    {
+        return Ok(previous.clone());
     }
-    Ok((digest, own))
+
+    let top_level = registry.manifest(&version).map_err(suggest_tags)?;
+    let digest = top_level.digest.clone();
+    let selected = follow_indexes(&registry, reference, top_level)?;
+    let Document::Image(manifest) = parse_document(reference, &selected)? else {
+        let reason = format!("its indexes are nested more than {MAX_INDEX_DEPTH} levels deep");
+        return Err(unsupported(reference, reason));
+    };
+    blobs
+        .keep(&selected.digest, &selected.bytes)
+        .map_err(|cause| ImageError::writing(reference, blobs.cache, cause))?;
+
+    download_blobs(blobs, &registry, reference, &manifest, progress)?;
+    Ok(PulledDigests { digest, manifest: selected.digest })
+}
+
+/// Follows indexes to the manifest for this machine. The result is still an index if they are
+/// nested too deeply.
+fn follow_indexes(
+    registry: &Registry,
+    reference: &Reference,
+    mut current: FetchedManifest,
+) -> Result<FetchedManifest, ImageError> {
+    for _ in 0..MAX_INDEX_DEPTH {
+        let Document::Index(images) = parse_document(reference, &current)? else { break };
+        let chosen = choose(&images, &Platform::here())
+            .map_err(|available| wrong_platform(reference, available))?;
+        current = registry.manifest(&chosen.digest.to_string())?;
+    }
+    Ok(current)
+}
+
+fn parse_document(
+    reference: &Reference,
+    fetched: &FetchedManifest,
+) -> Result<Document, ImageError> {
+    Document::parse(&fetched.bytes).map_err(|reason| unsupported(reference, reason))
+}
+
+/// Downloads the configuration and the layers that the cache lacks.
+fn download_blobs(
+    blobs: &Blobs<'_>,
+    registry: &Registry,
+    reference: &Reference,
+    manifest: &Manifest,
+    progress: &dyn Fn(Progress),
+) -> Result<(), ImageError> {
+    let Manifest { config, layers } = manifest;
+    let total = layers.iter().fold(config.size, |total, layer| total.saturating_add(layer.size));
+    let mut done = 0;
+    progress(Progress { stage: Stage::Download, done, total });
+    let mut on_bytes = |bytes: u64| {
+        done += bytes;
+        progress(Progress { stage: Stage::Download, done, total });
+    };
+
+    // An image without an index names its platform only in its configuration, so that is checked
+    // before any layer is downloaded.
+    download_blob(blobs, registry, reference, config, &mut on_bytes)?;
+    check_platform(blobs, reference, config)?;
+
+    for layer in layers {
+        download_blob(blobs, registry, reference, layer, &mut on_bytes)?;
+    }
+    Ok(())
+}
+
+fn download_blob(
+    blobs: &Blobs<'_>,
+    registry: &Registry,
+    reference: &Reference,
+    blob: &Descriptor,
+    on_bytes: &mut dyn FnMut(u64),
+) -> Result<(), ImageError> {
+    match blobs.fetch(blob, Download::new(registry, blob), on_bytes) {
+        Ok(()) => Ok(()),
+        Err(Failure::Received(error)) => match error.downcast::<ImageError>() {
+            Ok(image_error) => Err(image_error),
+            Err(io_error) => Err(registry.connection.interruption(&io_error)),
+        },
+        Err(Failure::Damaged(reason)) => Err(registry.connection.damaged(reason)),
+        Err(Failure::Written(cause)) => Err(ImageError::writing(reference, blobs.cache, cause)),
+    }
+}
+
+/// Fails if the downloaded configuration names a platform that this machine cannot run.
+fn check_platform(
+    blobs: &Blobs<'_>,
+    reference: &Reference,
+    config: &Descriptor,
+) -> Result<(), ImageError> {
+    let content = fs::read(blobs.path(&config.digest))
+        .map_err(|cause| ImageError::writing(reference, blobs.cache, cause))?;
+    let (_, platform) = Config::parse(&content).map_err(|error| {
+        unsupported(reference, format!("its configuration cannot be read: {error}"))
+    })?;
+
+    if let Some(platform) = platform
+        && !Platform::here().can_run(&platform)
+    {
+        return Err(wrong_platform(reference, vec![platform.to_string()]));
+    }
+    Ok(())
+}
+
+fn unsupported(reference: &Reference, reason: String) -> ImageError {
+    ImageError::Unsupported { reference: reference.to_string(), reason }
+}
+
+fn wrong_platform(reference: &Reference, available: Vec<String>) -> ImageError {
+    ImageError::Platform {
+        reference: reference.to_string(),
+        wanted: Platform::here().to_string(),
+        there: available,
+    }
 }
 
 #[cfg(test)]
@@ -164,7 +236,7 @@ mod tests {
         assert_eq!(
             pull(&Blobs { cache: cache.path() }, &Registries::default(), &reference, None, &|_| ())
                 .unwrap(),
-            (outer, image)
+            PulledDigests { digest: outer, manifest: image }
         );
     }
 }

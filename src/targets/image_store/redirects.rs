@@ -9,46 +9,57 @@ use ureq::{
     http::{Response, header},
 };
 
-/// More than any registry needs between a blob's address and the blob.
-const REDIRECTS: usize = 8;
+/// More redirects than any registry needs to reach a blob.
+const MAX_REDIRECTS: usize = 8;
 
-/// The answer at the end of all redirects, with its address. `authorization` gives the login for
-/// each address.
+/// The response at the end of all redirects.
+pub(super) struct FinalResponse {
+    pub(super) response: Response<Body>,
+    /// The URL that sent the response.
+    pub(super) url: String,
+}
+
+/// Sends a request and follows its redirects. `authorization_for` returns the `Authorization`
+/// header for each URL, so that the caller decides which hosts get the login.
 pub(super) fn follow<'a>(
     connection: &Connection,
     method: Method,
     url: &str,
     accept: &str,
-    authorization: impl Fn(&str) -> Option<&'a str>,
-) -> Result<(Response<Body>, String), ImageError> {
+    authorization_for: impl Fn(&str) -> Option<&'a str>,
+) -> Result<FinalResponse, ImageError> {
     let mut url = url.to_owned();
-    for _ in 0..=REDIRECTS {
-        let answer = connection.ask(method, &url, accept, authorization(&url))?;
-        if !answer.status().is_redirection() {
-            return Ok((answer, url));
+    for _ in 0..=MAX_REDIRECTS {
+        let response = connection.ask(method, &url, accept, authorization_for(&url))?;
+        if !response.status().is_redirection() {
+            return Ok(FinalResponse { response, url });
         }
-        let place = answer.headers().get(header::LOCATION).and_then(|place| place.to_str().ok());
-        url = place.and_then(|place| beside(&url, place)).ok_or_else(|| {
-            connection.unreachable("it redirects to an address that cannot be used")
-        })?;
+
+        let location =
+            response.headers().get(header::LOCATION).and_then(|value| value.to_str().ok());
+        let Some(next_url) = location.and_then(|location| resolve_location(&url, location)) else {
+            return Err(connection.unreachable("it redirects to an address that cannot be used"));
+        };
+        url = next_url;
     }
     Err(connection.unreachable("it redirects in a circle"))
 }
 
-/// The address that `place` means in an answer of `url`; never from HTTPS to HTTP.
-fn beside(url: &str, place: &str) -> Option<String> {
+/// Returns the absolute URL for the `Location` header in a response from `url`. `None` for a
+/// relative path, for other schemes, and for a redirect from HTTPS to HTTP.
+fn resolve_location(url: &str, location: &str) -> Option<String> {
     let (scheme, rest) = url.split_once("://")?;
-    match place {
-        _ if place.starts_with("https://")
-            || (place.starts_with("http://") && scheme == "http") =>
-        {
-            Some(place.to_owned())
-        }
-        _ if place.starts_with("//") => Some(format!("{scheme}:{place}")),
-        _ if place.starts_with('/') => {
-            Some(format!("{scheme}://{}{place}", rest.split('/').next()?))
-        }
-        _ => None,
+    let stays_on_http = scheme == "http" && location.starts_with("http://");
+
+    if location.starts_with("https://") || stays_on_http {
+        Some(location.to_owned())
+    } else if location.starts_with("//") {
+        Some(format!("{scheme}:{location}"))
+    } else if location.starts_with('/') {
+        let host = rest.split('/').next()?;
+        Some(format!("{scheme}://{host}{location}"))
+    } else {
+        None
     }
 }
 
@@ -64,6 +75,6 @@ mod tests {
     #[case("http://b/c", None)]
     #[case("file:///etc/passwd", None)]
     fn a_redirect_never_gives_up_encryption(#[case] place: &str, #[case] expected: Option<&str>) {
-        assert_eq!(beside("https://a:1/v2/x", place).as_deref(), expected);
+        assert_eq!(resolve_location("https://a:1/v2/x", place).as_deref(), expected);
     }
 }

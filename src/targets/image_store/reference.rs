@@ -1,107 +1,130 @@
-//! References to images, checked. What is accepted here can stand in an address and in a message as
-//! it is.
+//! Parses and validates image references. A valid reference needs no escaping in a URL or in a
+//! message.
 
 use super::{ImageError, digest::Digest};
 use crate::manifest::ImageRef;
-use std::fmt;
+use std::{fmt, net::Ipv6Addr};
 
-/// The name of an image in a registry.
+const MAX_REPOSITORY_LENGTH: usize = 255;
+const MAX_TAG_LENGTH: usize = 128;
+
+/// The validated name of an image in a registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reference {
-    /// `docker.io` where none is written.
+    /// The default is `docker.io`.
     pub(super) registry: String,
-    /// `library/redis` for `redis`.
+    /// `library/redis` for the image `redis`.
     pub(super) repository: String,
-    /// `latest` where neither tag nor digest is written.
+    /// `latest` if the reference has neither a tag nor a digest.
     pub(super) tag: Option<String>,
-    /// Decides, where there is a tag as well.
+    /// Takes precedence over the tag.
     pub(super) digest: Option<Digest>,
 }
 
 impl Reference {
-    /// Reads a reference as manifests have it.
+    /// Parses the `image` of a container.
     pub(super) fn parse(text: &str) -> Result<Self, ImageError> {
-        let refused = |reason| ImageError::Reference { reference: text.to_owned(), reason };
-        let ImageRef { registry, repository, tag, digest } = ImageRef::parse(text);
+        let invalid = |reason| ImageError::Reference { reference: text.to_owned(), reason };
+        let ImageRef { registry, repository, mut tag, digest } = ImageRef::parse(text);
+
         if !is_registry(&registry) {
-            return Err(refused("its registry is not the name of a host"));
+            return Err(invalid("its registry is not the name of a host"));
         }
         if repository.chars().any(char::is_uppercase) {
-            return Err(refused("a repository is written in lower-case letters"));
+            return Err(invalid("a repository is written in lower-case letters"));
         }
-        if repository.len() > 255 || !repository.split('/').all(is_part) {
-            return Err(refused(
+        if repository.len() > MAX_REPOSITORY_LENGTH || !repository.split('/').all(is_path_component)
+        {
+            return Err(invalid(
                 "its repository may have lower-case letters and digits, with `.`, `_`, `-` or `/` \
                  between them",
             ));
         }
-        if !tag.as_deref().is_none_or(is_tag) {
-            return Err(refused("a tag has at most 128 letters, digits, `.`, `_` or `-`"));
+        if tag.as_deref().is_some_and(|tag| !is_tag(tag)) {
+            return Err(invalid("a tag has at most 128 letters, digits, `.`, `_` or `-`"));
         }
-        let digest = digest
-            .map(|digest| {
-                Digest::parse(&digest)
-                    .ok_or_else(|| refused("its digest is not `sha256:` and 64 digits"))
-            })
-            .transpose()?;
-        let tag = tag.or_else(|| digest.is_none().then(|| "latest".to_owned()));
-        Ok(Self { registry, repository, tag, digest })
+        let parsed_digest = digest.as_deref().and_then(Digest::parse);
+        if digest.is_some() && parsed_digest.is_none() {
+            return Err(invalid("its digest is not `sha256:` and 64 digits"));
+        }
+
+        if tag.is_none() && digest.is_none() {
+            tag = Some("latest".to_owned());
+        }
+        Ok(Self { registry, repository, tag, digest: parsed_digest })
     }
 
-    /// What the registry is asked for: the digest, or else the tag.
+    /// Returns the name under which the registry has the manifest: the digest, or else the tag.
     pub(super) fn version(&self) -> String {
-        self.digest
-            .as_ref()
-            .map_or_else(|| self.tag.clone().unwrap_or_default(), ToString::to_string)
+        match &self.digest {
+            Some(digest) => digest.to_string(),
+            None => self.tag.clone().unwrap_or_default(),
+        }
     }
 }
 
 impl fmt::Display for Reference {
-    /// In full: `docker.io/library/redis:7`.
+    /// Writes the full name, such as `docker.io/library/redis:7`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.registry, self.repository)?;
         if let Some(tag) = &self.tag {
             write!(f, ":{tag}")?;
         }
-        self.digest.as_ref().map_or(Ok(()), |digest| write!(f, "@{digest}"))
+        if let Some(digest) = &self.digest {
+            write!(f, "@{digest}")?;
+        }
+        Ok(())
     }
 }
 
+/// Whether the text is a host with an optional port.
 fn is_registry(text: &str) -> bool {
-    let (host, port) = match text.rsplit_once(':') {
-        Some((host, port)) if !port.ends_with(']') => (host, Some(port)),
-        _ => (text, None),
-    };
-    let name = |part: &str| {
-        !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
-    };
-    let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
-    address.map_or_else(
-        || host.split('.').all(name),
-        |address| address.parse::<std::net::Ipv6Addr>().is_ok(),
-    ) && port.is_none_or(|port| {
-        port.bytes().all(|byte| byte.is_ascii_digit()) && port.parse::<u16>().is_ok()
-    })
+    match text.rsplit_once(':') {
+        // In `[::1]`, the last colon belongs to the address.
+        Some((host, port)) if !port.ends_with(']') => is_host(host) && is_port(port),
+        _ => is_host(text),
+    }
 }
 
-/// Words of small letters and digits with one `.`, one or two `_`, or any number of `-` between
-/// them.
-fn is_part(text: &str) -> bool {
-    let word = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let between = |run: &[u8]| {
-        matches!(run, b"" | b"." | b"_" | b"__") || run.iter().all(|byte| *byte == b'-')
-    };
+/// Whether the text is a host name, an IPv4 address, or an IPv6 address in brackets.
+fn is_host(text: &str) -> bool {
+    let in_brackets = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    match in_brackets {
+        Some(address) => address.parse::<Ipv6Addr>().is_ok(),
+        None => text.split('.').all(is_dns_label),
+    }
+}
+
+fn is_dns_label(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
+}
+
+fn is_port(text: &str) -> bool {
+    // `parse` alone would accept a leading `+`.
+    text.bytes().all(|byte| byte.is_ascii_digit()) && text.parse::<u16>().is_ok()
+}
+
+/// Whether the text is valid between the slashes of a repository: words of lower-case letters and
+/// digits, separated by one `.`, one or two `_`, or any number of `-`.
+fn is_path_component(text: &str) -> bool {
+    let is_word_byte = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     let bytes = text.as_bytes();
-    bytes.first().is_some_and(word)
-        && bytes.last().is_some_and(word)
-        && bytes.split(word).all(between)
+    bytes.first().is_some_and(is_word_byte)
+        && bytes.last().is_some_and(is_word_byte)
+        && bytes.split(is_word_byte).all(is_separator)
 }
 
+fn is_separator(bytes: &[u8]) -> bool {
+    matches!(bytes, b"" | b"." | b"_" | b"__") || bytes.iter().all(|byte| *byte == b'-')
+}
+
+/// Whether the text is a valid tag: letters, digits and `_`, and also `.` and `-` after the first
+/// character.
 pub(super) fn is_tag(text: &str) -> bool {
-    let letter = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    text.len() <= 128
-        && text.bytes().next().is_some_and(letter)
-        && text.bytes().all(|byte| letter(byte) || matches!(byte, b'.' | b'-'))
+    let is_word_byte = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
+    text.len() <= MAX_TAG_LENGTH
+        && text.bytes().next().is_some_and(is_word_byte)
+        && text.bytes().all(|byte| is_word_byte(byte) || matches!(byte, b'.' | b'-'))
 }
 
 #[cfg(test)]

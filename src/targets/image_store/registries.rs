@@ -1,23 +1,26 @@
-//! Which registries there are and how each is reached. Nothing here asks them.
+//! The settings for reaching registries (mirrors, CA certificates and timeouts), and the address
+//! from which an image is pulled under these settings. Nothing here sends a request.
 
 use super::{ImageError, reference::Reference};
 use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf, time::Duration};
 
-/// How registries are reached. The default is as Docker does it, without mirrors.
+/// How registries are reached. The default behaves like Docker without mirrors.
 #[derive(Clone, Debug)]
 pub struct Registries {
-    /// Where images of a registry come from instead: `docker.io` → `https://mirror.example`, or
-    /// with a folder in which the mirror keeps them, `https://harbor.example/docker`. The registry
-    /// itself is then never asked. An `http://` address is the only way to plain HTTP beyond this
-    /// machine.
+    /// The mirror for each registry, such as `docker.io` → `https://mirror.example`. The address
+    /// may end with the folder in which the mirror keeps the images:
+    /// `https://harbor.example/docker`.
+    ///
+    /// A registry with a mirror is never contacted itself. An `http://` mirror is the only way to
+    /// use plain HTTP beyond this machine.
     pub mirrors: BTreeMap<String, String>,
-    /// Files with certificates of authorities (PEM) that are trusted besides the machine's own.
+    /// PEM files with CA certificates that are trusted besides the machine's own.
     pub authorities: Vec<PathBuf>,
     /// How long a connection may take to open.
     pub connect: Duration,
     /// How long a registry may send nothing. A pull as a whole has no limit.
     pub silence: Duration,
-    /// Ask no registry at all: only images of the cache can be used.
+    /// Contact no registry at all, and use only cached images.
     pub offline: bool,
 }
 
@@ -33,62 +36,78 @@ impl Default for Registries {
     }
 }
 
-/// Where the images of one repository are.
+/// The location of one repository, in its registry or in a mirror.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Endpoint {
     /// Scheme, host and port: `https://registry-1.docker.io`.
     pub(super) origin: String,
-    /// The repository as this host calls it.
+    /// The repository's name on this host.
     pub(super) repository: String,
-    /// For messages, and for the search for a login: `docker.io`, or the mirror's host.
+    /// The name for messages and for looking up a login: `docker.io`, or the mirror's host.
     pub(super) host: String,
 }
 
 impl Registries {
-    /// Finds mistakes in the names and addresses of mirrors; asks nobody.
+    /// Validates the names and addresses of the mirrors, without contacting them.
     ///
     /// # Errors
-    /// The first mistake.
+    /// The first name or address that is invalid.
     pub fn check(&self) -> Result<(), ImageError> {
         for registry in self.mirrors.keys() {
-            let reference = Reference::parse(&format!("{registry}/any/image"))
-                .ok()
-                .filter(|reference| reference.registry == *registry);
-            self.endpoint(
-                &reference.ok_or_else(|| ImageError::Mirrored { registry: registry.clone() })?,
-            )?;
+            // A name is that of a registry if an image reference can begin with it.
+            let reference = match Reference::parse(&format!("{registry}/any/image")) {
+                Ok(reference) if reference.registry == *registry => reference,
+                _ => return Err(ImageError::Mirrored { registry: registry.clone() }),
+            };
+            self.endpoint(&reference)?;
         }
         Ok(())
     }
 
-    /// Where `reference` is pulled from.
+    /// Returns the location from which `reference` is pulled.
     pub(super) fn endpoint(&self, reference: &Reference) -> Result<Endpoint, ImageError> {
-        let Reference { registry, repository, .. } = reference;
-        let Some(mirror) = self.mirrors.get(registry) else {
-            let host = if registry == "docker.io" { "registry-1.docker.io" } else { registry };
-            let scheme = if is_loopback(host) { "http" } else { "https" };
-            return Ok(Endpoint {
-                origin: format!("{scheme}://{host}"),
-                repository: repository.clone(),
-                host: registry.clone(),
-            });
+        let Some(mirror) = self.mirrors.get(&reference.registry) else {
+            return Ok(registry_endpoint(reference));
         };
-        // The address is not shown: it may contain a password.
-        let refused = || ImageError::Mirror { registry: registry.clone() };
-        let (scheme, rest) = mirror.split_once("://").ok_or_else(refused)?;
-        let (host, folder) = rest.split_once('/').unwrap_or((rest, ""));
-        let folder = folder.trim_matches('/');
-        let plain = |text: &str| {
-            text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_/:[]".contains(&byte))
-        };
-        if !matches!(scheme, "http" | "https") || host.is_empty() || !plain(host) || !plain(folder)
-        {
-            return Err(refused());
-        }
-        let repository =
-            if folder.is_empty() { repository.clone() } else { format!("{folder}/{repository}") };
-        Ok(Endpoint { origin: format!("{scheme}://{host}"), repository, host: host.to_owned() })
+        // The error does not show the address, which may contain a password.
+        mirror_endpoint(mirror, &reference.repository)
+            .ok_or_else(|| ImageError::Mirror { registry: reference.registry.clone() })
     }
+}
+
+/// Returns the location of an image in its own registry.
+fn registry_endpoint(reference: &Reference) -> Endpoint {
+    let Reference { registry, repository, .. } = reference;
+    let host = if registry == "docker.io" { "registry-1.docker.io" } else { registry };
+    let scheme = if is_loopback(host) { "http" } else { "https" };
+    Endpoint {
+        origin: format!("{scheme}://{host}"),
+        repository: repository.clone(),
+        host: registry.clone(),
+    }
+}
+
+/// Returns the location of a repository in a mirror. `None` if the mirror's address does not have
+/// the form `http[s]://HOST[:PORT][/FOLDER]`.
+fn mirror_endpoint(mirror: &str, repository: &str) -> Option<Endpoint> {
+    let (scheme, rest) = mirror.split_once("://")?;
+    let (host, folder) = rest.split_once('/').unwrap_or((rest, ""));
+    let folder = folder.trim_matches('/');
+
+    let is_valid_scheme = matches!(scheme, "http" | "https");
+    let is_valid_host = !host.is_empty() && has_only_safe_characters(host);
+    if !is_valid_scheme || !is_valid_host || !has_only_safe_characters(folder) {
+        return None;
+    }
+
+    let repository =
+        if folder.is_empty() { repository.to_owned() } else { format!("{folder}/{repository}") };
+    Some(Endpoint { origin: format!("{scheme}://{host}"), repository, host: host.to_owned() })
+}
+
+/// Whether the text has only characters of a host, a port or a path, and so no login or query.
+fn has_only_safe_characters(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_/:[]".contains(&byte))
 }
 
 /// Whether a host, with or without a port, is this machine.

@@ -1,5 +1,5 @@
-//! Questions to a registry about one repository, with the login and the redirects that they need.
-//! What comes back is checked, but not kept.
+//! A client for one repository of a registry. It requests manifests, blobs and tags, logs in when
+//! the registry asks for that, and follows redirects. It stores nothing.
 
 use super::{
     ImageError,
@@ -8,7 +8,7 @@ use super::{
     login::{Challenge, Login},
     manifest::ACCEPTED,
     near::near,
-    redirects::follow,
+    redirects::{FinalResponse, follow},
     reference::{Reference, is_tag},
     registries::{Endpoint, Registries},
 };
@@ -20,35 +20,36 @@ use ureq::{
     http::{Response, StatusCode, header},
 };
 
-/// As large as registries let a manifest be.
-const MANIFEST: u64 = 4 << 20;
+/// The largest manifest that registries accept. It is also our limit for a list of tags.
+const MAX_MANIFEST_BYTES: u64 = 4 << 20;
+
 /// The pauses before each further attempt after a connection broke.
 pub(super) const PAUSES: [Duration; 3] =
     [Duration::from_millis(100), Duration::from_millis(500), Duration::from_secs(2)];
 
-/// Repeats a request whose connection broke.
-fn repeated<T>(request: impl Fn() -> Result<T, ImageError>) -> Result<T, ImageError> {
-    for pause in PAUSES {
-        match request() {
-            Err(ImageError::Interrupted { host }) => {
-                tracing::warn!(host, ?pause, "the connection broke; the request is repeated");
-            }
-            result => return result,
-        }
-        wait::block(pause);
-    }
-    request()
-}
-
-/// The registry that has the images of one reference.
+/// A client for the repository of one image reference.
 pub(super) struct Registry {
     pub(super) connection: Connection,
     endpoint: Endpoint,
     login: RefCell<Login>,
 }
 
+/// A manifest or an index, as the registry sent it.
+#[derive(Debug)]
+pub(super) struct FetchedManifest {
+    pub(super) digest: Digest,
+    pub(super) bytes: Vec<u8>,
+}
+
+/// The response to a request for a blob.
+pub(super) struct BlobResponse {
+    pub(super) body: Body,
+    /// The offset in the blob at which `body` begins. It is 0 if the registry ignored the range.
+    pub(super) offset: u64,
+}
+
 impl Registry {
-    /// Connects to nobody yet.
+    /// Sets up the client, without connecting yet.
     pub(super) fn new(
         registries: &Registries,
         reference: &Reference,
@@ -62,109 +63,140 @@ impl Registry {
         })
     }
 
-    /// The digest of what a tag means now. Docker's registry does not count this question as a
-    /// pull.
+    /// Returns the digest that a tag points to now. It sends a `HEAD` request, which Docker Hub
+    /// does not count as a pull.
     pub(super) fn digest(&self, version: &str) -> Result<Digest, ImageError> {
-        let answer =
-            repeated(|| self.ask(Method::Head, &format!("manifests/{version}"), ACCEPTED))?;
-        let digest = answer
-            .headers()
-            .get("docker-content-digest")
-            .and_then(|digest| Digest::parse(digest.to_str().ok()?));
-        // Not all registries say it.
-        digest.map_or_else(|| self.manifest(version).map(|(digest, _)| digest), Ok)
+        let path = format!("manifests/{version}");
+        let response = retry_if_interrupted(|| self.request(Method::Head, &path, ACCEPTED))?;
+
+        let digest_header = response.headers().get("docker-content-digest");
+        match digest_header.and_then(|value| Digest::parse(value.to_str().ok()?)) {
+            Some(digest) => Ok(digest),
+            // Not all registries send the header.
+            None => Ok(self.manifest(version)?.digest),
+        }
     }
 
-    /// A manifest or an index, by tag or by digest.
-    pub(super) fn manifest(&self, version: &str) -> Result<(Digest, Vec<u8>), ImageError> {
-        let bytes = repeated(|| self.read_manifest(version))?;
+    /// Fetches a manifest or an index. `version` is a tag, or a digest that the content must have.
+    pub(super) fn manifest(&self, version: &str) -> Result<FetchedManifest, ImageError> {
+        let bytes = retry_if_interrupted(|| self.read_manifest(version))?;
         let digest = Digest::of(&bytes);
         if Digest::parse(version).is_some_and(|wanted| wanted != digest) {
             return Err(self.connection.damaged(format!("its manifest is not {version}")));
         }
-        Ok((digest, bytes))
+        Ok(FetchedManifest { digest, bytes })
     }
 
     fn read_manifest(&self, version: &str) -> Result<Vec<u8>, ImageError> {
-        let mut answer = self.ask(Method::Get, &format!("manifests/{version}"), ACCEPTED)?;
-        let bytes = answer.body_mut().with_config().limit(MANIFEST).read_to_vec();
+        let mut response = self.request(Method::Get, &format!("manifests/{version}"), ACCEPTED)?;
+        let bytes = response.body_mut().with_config().limit(MAX_MANIFEST_BYTES).read_to_vec();
         bytes.map_err(|error| self.connection.interruption(&error.into_io()))
     }
 
-    /// Asks for a blob from `offset` on. Returns the content and the offset at which it begins: a
-    /// registry may send all of it.
-    pub(super) fn blob(&self, digest: &Digest, offset: u64) -> Result<(Body, u64), ImageError> {
+    /// Requests a blob from `offset` on. The registry may send the whole blob instead.
+    pub(super) fn blob(&self, digest: &Digest, offset: u64) -> Result<BlobResponse, ImageError> {
         let method = if offset == 0 { Method::Get } else { Method::GetFrom(offset) };
-        let answer = self.ask(method, &format!("blobs/{digest}"), "*/*")?;
-        let start = if answer.status() == StatusCode::PARTIAL_CONTENT { offset } else { 0 };
-        Ok((answer.into_body(), start))
+        let response = self.request(method, &format!("blobs/{digest}"), "*/*")?;
+        let offset = if response.status() == StatusCode::PARTIAL_CONTENT { offset } else { 0 };
+        Ok(BlobResponse { body: response.into_body(), offset })
     }
 
-    /// `error` with the tags that were perhaps meant, if it says that there is no such image.
+    /// Adds the tags that are similar to `tag` to an error that says that there is no such image.
+    /// Any other error is returned unchanged.
     pub(super) fn with_tags(&self, error: ImageError, tag: &str) -> ImageError {
-        #[derive(Deserialize)]
-        struct Tags {
-            tags: Option<Vec<String>>,
-        }
         let ImageError::Unknown { host, reference, .. } = error else { return error };
-        let text = self.ask(Method::Get, "tags/list", "application/json").ok();
-        let text = text.and_then(|mut answer| {
-            answer.body_mut().with_config().limit(MANIFEST).read_to_string().ok()
-        });
-        let mut tags = text
-            .and_then(|text| serde_json::from_str::<Tags>(&text).ok()?.tags)
-            .unwrap_or_default();
+        let mut tags = self.list_tags().unwrap_or_default();
         tags.retain(|tag| is_tag(tag));
         ImageError::Unknown { host, reference, near: near(tag, tags) }
     }
 
-    /// Asks for `path` beneath the repository. Gives only answers that say yes.
-    fn ask(&self, method: Method, path: &str, accept: &str) -> Result<Response<Body>, ImageError> {
-        let url = format!("{}/v2/{}/{path}", self.endpoint.origin, self.endpoint.repository);
-        let mut answer = self.follow(method, &url, accept)?;
-        if answer.status() == StatusCode::UNAUTHORIZED {
-            let headers = answer.headers().get_all(header::WWW_AUTHENTICATE);
-            if let Some(challenge) =
-                headers.iter().filter_map(|value| Challenge::parse(value.to_str().ok()?)).max()
-            {
-                self.login.borrow_mut().answer(&self.connection, &self.endpoint, &challenge)?;
-                answer = self.follow(method, &url, accept)?;
-            }
+    /// Returns the tags of the repository, or `None` if the registry does not list them.
+    fn list_tags(&self) -> Option<Vec<String>> {
+        #[derive(Deserialize)]
+        struct TagList {
+            tags: Option<Vec<String>>,
         }
-        if answer.status().is_success() {
-            Ok(answer)
-        } else {
-            Err(self.connection.refusal(answer, self.login.borrow().is_known()))
-        }
+
+        let mut response = self.request(Method::Get, "tags/list", "application/json").ok()?;
+        let text =
+            response.body_mut().with_config().limit(MAX_MANIFEST_BYTES).read_to_string().ok()?;
+        serde_json::from_str::<TagList>(&text).ok()?.tags
     }
 
-    /// One request and what it leads to. Only this registry's own interface gets the login, as with
-    /// Docker.
-    fn follow(
+    /// Requests `path` below the repository, and logs in if the registry asks for that. A response
+    /// whose status is not a success becomes an error.
+    fn request(
+        &self,
+        method: Method,
+        path: &str,
+        accept: &str,
+    ) -> Result<Response<Body>, ImageError> {
+        let url = format!("{}/v2/{}/{path}", self.endpoint.origin, self.endpoint.repository);
+        let mut response = self.send_with_redirects(method, &url, accept)?;
+
+        if response.status() == StatusCode::UNAUTHORIZED
+            && let Some(challenge) = preferred_challenge(&response)
+        {
+            self.login.borrow_mut().answer(&self.connection, &self.endpoint, &challenge)?;
+            response = self.send_with_redirects(method, &url, accept)?;
+        }
+
+        if !response.status().is_success() {
+            return Err(self.connection.refusal(response, self.login.borrow().is_known()));
+        }
+        Ok(response)
+    }
+
+    /// Sends a request and follows its redirects. As with Docker, the login is sent only to this
+    /// registry's own API.
+    fn send_with_redirects(
         &self,
         method: Method,
         url: &str,
         accept: &str,
     ) -> Result<Response<Body>, ImageError> {
         let login = self.login.borrow();
-        let is_ours = |url: &str| {
-            url.strip_prefix(&self.endpoint.origin).is_some_and(|path| path.starts_with("/v2/"))
-        };
-        let (answer, url) = follow(&self.connection, method, url, accept, |url| {
-            login.authorization().filter(|_| is_ours(url))
-        })?;
-        if answer.status() == StatusCode::FORBIDDEN
-            && !url.starts_with(&format!("{}/", self.endpoint.origin))
-        {
-            let (registry, host) =
-                (&self.connection.host, url.split(['/', '?']).nth(2).unwrap_or_default());
+        let authorization_for =
+            |url: &str| if self.is_own_api(url) { login.authorization() } else { None };
+        let FinalResponse { response, url: final_url } =
+            follow(&self.connection, method, url, accept, authorization_for)?;
+
+        let is_other_host = !final_url.starts_with(&format!("{}/", self.endpoint.origin));
+        if response.status() == StatusCode::FORBIDDEN && is_other_host {
+            let registry = &self.connection.host;
+            // Only the host is shown, because the rest of the URL may contain a signature.
+            let host = final_url.split(['/', '?']).nth(2).unwrap_or_default();
             return Err(self.connection.unusable(format!(
                 "{registry} redirects to {host}, which refuses (status 403); check your firewall \
                  or proxy"
             )));
         }
-        Ok(answer)
+        Ok(response)
     }
+
+    fn is_own_api(&self, url: &str) -> bool {
+        url.strip_prefix(&self.endpoint.origin).is_some_and(|path| path.starts_with("/v2/"))
+    }
+}
+
+/// Returns the best of the ways to log in that a response offers.
+fn preferred_challenge(response: &Response<Body>) -> Option<Challenge> {
+    let headers = response.headers().get_all(header::WWW_AUTHENTICATE);
+    headers.iter().filter_map(|value| Challenge::parse(value.to_str().ok()?)).max()
+}
+
+/// Sends a request, and repeats it a few times if its connection breaks.
+fn retry_if_interrupted<T>(request: impl Fn() -> Result<T, ImageError>) -> Result<T, ImageError> {
+    for pause in PAUSES {
+        match request() {
+            Err(ImageError::Interrupted { host }) => {
+                tracing::warn!(host, ?pause, "the connection broke; the request is repeated");
+            }
+            result => return result,
+        }
+        wait::block(pause);
+    }
+    request()
 }
 
 #[cfg(test)]

@@ -1,11 +1,17 @@
-//! Images from an archive, as `docker save` writes it. Where the archive comes from is for others.
+//! Loads images into the cache from an archive in the format of `docker save`.
 
 use super::{
-    Config, ImageError, Store, blobs::Blobs, compression::decompressed, digest::Digest, lock,
-    manifest::Platform, reference::Reference, store::Record,
+    Config, ImageError, Store,
+    blobs::{Blobs, StoredBlob},
+    compression::decompressed,
+    digest::Digest,
+    lock,
+    manifest::Platform,
+    reference::Reference,
+    store::Record,
 };
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
     fs,
@@ -14,7 +20,9 @@ use std::{
 };
 use tar::{Archive, EntryType};
 
-/// An image of the archive, as its table of contents has it.
+/// An entry of the archive's `manifest.json`. Its paths name files of the archive.
+///
+/// The name of this type appears in the error message for a malformed entry.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Saved {
@@ -24,71 +32,102 @@ struct Saved {
     layers: Vec<PathBuf>,
 }
 
-/// The files of an archive: their digests and lengths.
-type Files = BTreeMap<PathBuf, (Digest, u64)>;
+impl Saved {
+    fn tags(&self) -> &[String] {
+        self.repo_tags.as_deref().unwrap_or_default()
+    }
+}
+
+/// The blob in the cache for each file of an archive.
+type ArchiveFiles = BTreeMap<PathBuf, StoredBlob>;
 
 impl Store {
-    /// Takes all images of an archive into the cache, and gives their names in full.
+    /// Loads all images of an archive into the cache, and returns their full names.
     ///
     /// # Errors
-    /// [`ImageError`] when the archive cannot be read, has no named image, or only some for other
-    /// machines.
+    /// [`ImageError`] when the archive cannot be read, has no named image, or has only images for
+    /// other platforms.
     pub fn load(&self, archive: impl Read) -> Result<Vec<String>, ImageError> {
-        let _pulling = lock::shared(&self.directory.join("lock"))
+        let _pulling = lock::shared(&self.lock_file())
             .map_err(|cause| ImageError::writing(&"the archive", &self.directory, cause))?;
-        let unreadable = |cause| match ImageError::writing(&"the archive", &self.directory, cause) {
-            ImageError::Cache { cause, .. } => ImageError::Archive { reason: cause.to_string() },
-            full => full,
-        };
+        let unreadable = |cause| self.archive_error(cause);
         let blobs = self.blobs();
-        let files = files(&blobs, archive).map_err(unreadable)?;
-        let images: Vec<Saved> = content(&blobs, &files, Path::new("manifest.json"))
-            .and_then(|table| Ok(serde_json::from_slice(&table)?))
-            .map_err(unreadable)?;
-        let (mut names, mut foreign) = (Vec::new(), None);
+        let files = store_files(&blobs, archive).map_err(unreadable)?;
+        let images = list_images(&blobs, &files).map_err(unreadable)?;
+
+        let mut names = Vec::new();
+        let mut first_platform_error = None;
         for image in images {
-            let tags = image.repo_tags.as_deref().unwrap_or_default();
-            let config = content(&blobs, &files, &image.config).map_err(unreadable)?;
+            let config = read_file(&blobs, &files, &image.config).map_err(unreadable)?;
             let (_, platform) = Config::parse(&config).map_err(|error| unreadable(error.into()))?;
-            let here = Platform::here();
-            if let Some(platform) = platform.filter(|platform| here.runs(platform).is_none()) {
-                let reference = tags.first().map_or("the image", String::as_str).to_owned();
-                foreign.get_or_insert(ImageError::Platform {
-                    reference,
-                    wanted: here.to_string(),
-                    there: vec![platform.to_string()],
-                });
-                continue;
-            }
-            let manifest = manifest(&files, &image).map_err(unreadable)?;
-            let own = Digest::of(manifest.as_bytes());
-            blobs.keep(&own, manifest.as_bytes()).map_err(unreadable)?;
-            for tag in tags {
-                let reference = Reference::parse(tag)?.to_string();
-                let record = Record {
-                    reference: reference.clone(),
-                    digest: Digest::of(&config),
-                    manifest: own.clone(),
-                    is_saved: true,
-                };
-                self.write_record(&self.record_file(&reference), &record).map_err(unreadable)?;
-                names.push(reference);
+            if let Some(platform) = platform
+                && !Platform::here().can_run(&platform)
+            {
+                first_platform_error.get_or_insert(wrong_platform(&image, &platform));
+            } else {
+                names.extend(self.record_saved_image(&files, &image, &config)?);
             }
         }
-        match (names.is_empty(), foreign) {
-            (false, _) => Ok(names),
-            (true, Some(foreign)) => Err(foreign),
-            (true, None) => {
-                Err(ImageError::Archive { reason: "none of its images has a name".to_owned() })
-            }
+
+        if !names.is_empty() {
+            return Ok(names);
+        }
+        match first_platform_error {
+            Some(error) => Err(error),
+            None => Err(ImageError::Archive { reason: "none of its images has a name".to_owned() }),
+        }
+    }
+
+    /// Stores a manifest for an image of the archive, and a record for each of its tags. Returns
+    /// the image's full names.
+    fn record_saved_image(
+        &self,
+        files: &ArchiveFiles,
+        image: &Saved,
+        config: &[u8],
+    ) -> Result<Vec<String>, ImageError> {
+        let unreadable = |cause| self.archive_error(cause);
+        let manifest = build_manifest(files, image).map_err(unreadable)?;
+        let manifest_digest = Digest::of(manifest.as_bytes());
+        self.blobs().keep(&manifest_digest, manifest.as_bytes()).map_err(unreadable)?;
+
+        let mut names = Vec::new();
+        for tag in image.tags() {
+            let name = Reference::parse(tag)?.to_string();
+            let record = Record {
+                reference: name.clone(),
+                digest: Digest::of(config),
+                manifest: manifest_digest.clone(),
+                is_saved: true,
+            };
+            self.write_record(&self.record_file(&name), &record).map_err(unreadable)?;
+            names.push(name);
+        }
+        Ok(names)
+    }
+
+    /// Converts an I/O error during a load. Unless the disk is full, the archive gets the blame.
+    fn archive_error(&self, cause: io::Error) -> ImageError {
+        match ImageError::writing(&"the archive", &self.directory, cause) {
+            ImageError::Cache { cause, .. } => ImageError::Archive { reason: cause.to_string() },
+            disk_full => disk_full,
         }
     }
 }
 
-/// Keeps every file of an archive as content. The next clean-up of the cache removes what no image
-/// needs.
-fn files(blobs: &Blobs<'_>, archive: impl Read) -> io::Result<Files> {
-    let (mut files, mut links) = (Files::new(), Vec::new());
+fn wrong_platform(image: &Saved, platform: &Platform) -> ImageError {
+    ImageError::Platform {
+        reference: image.tags().first().map_or("the image", String::as_str).to_owned(),
+        wanted: Platform::here().to_string(),
+        there: vec![platform.to_string()],
+    }
+}
+
+/// Stores every file of an archive as a blob. The next clean-up of the cache removes the blobs that
+/// no image needs.
+fn store_files(blobs: &Blobs<'_>, archive: impl Read) -> io::Result<ArchiveFiles> {
+    let mut files = ArchiveFiles::new();
+    let mut links = Vec::new();
     let mut archive = Archive::new(decompressed(BufReader::new(archive))?);
     for entry in archive.entries()? {
         let mut entry = entry?;
@@ -97,50 +136,64 @@ fn files(blobs: &Blobs<'_>, archive: impl Read) -> io::Result<Files> {
             EntryType::Regular => {
                 files.insert(path, blobs.add(&mut entry)?);
             }
-            // A layer that several images have is there once.
+            // A layer that several images share is stored once, and linked to.
             EntryType::Symlink => {
-                links.push((beside(&path, &entry.link_name()?.unwrap_or_default()), path));
+                let target = resolve_link(&path, &entry.link_name()?.unwrap_or_default());
+                links.push((path, target));
             }
             _ => {}
         }
     }
+
     // Read to the end, or `docker save` fails with a broken pipe.
     io::copy(&mut archive.into_inner(), &mut io::sink())?;
-    for (target, path) in links {
-        if let Some(file) = files.get(&target).cloned() {
-            files.insert(path, file);
+
+    for (path, target) in links {
+        if let Some(blob) = files.get(&target).cloned() {
+            files.insert(path, blob);
         }
     }
     Ok(files)
 }
 
-/// The path that a link at `path` means.
-fn beside(path: &Path, target: &Path) -> PathBuf {
-    let mut place = path.parent().unwrap_or(Path::new("")).to_path_buf();
-    for part in target.components() {
-        match part {
-            Component::ParentDir => drop(place.pop()),
-            part => place.push(part),
+/// Returns the path in the archive that a symbolic link points to.
+fn resolve_link(link: &Path, target: &Path) -> PathBuf {
+    let mut resolved = link.parent().unwrap_or(Path::new("")).to_path_buf();
+    for component in target.components() {
+        if component == Component::ParentDir {
+            resolved.pop();
+        } else {
+            resolved.push(component);
         }
     }
-    place
+    resolved
 }
 
-fn found<'a>(files: &'a Files, path: &Path) -> io::Result<&'a (Digest, u64)> {
+fn list_images(blobs: &Blobs<'_>, files: &ArchiveFiles) -> io::Result<Vec<Saved>> {
+    let content = read_file(blobs, files, Path::new("manifest.json"))?;
+    Ok(serde_json::from_slice(&content)?)
+}
+
+fn read_file(blobs: &Blobs<'_>, files: &ArchiveFiles, path: &Path) -> io::Result<Vec<u8>> {
+    let blob = find_blob(files, path)?;
+    fs::read(blobs.path(&blob.digest))
+}
+
+fn find_blob<'a>(files: &'a ArchiveFiles, path: &Path) -> io::Result<&'a StoredBlob> {
     files.get(path).ok_or_else(|| io::Error::other(format!("it lacks {}", path.display())))
 }
 
-fn content(blobs: &Blobs<'_>, files: &Files, path: &Path) -> io::Result<Vec<u8>> {
-    fs::read(blobs.path(&found(files, path)?.0))
+/// Builds the manifest that a registry would have for the image.
+fn build_manifest(files: &ArchiveFiles, image: &Saved) -> io::Result<String> {
+    let layers: Vec<Value> =
+        image.layers.iter().map(|layer| descriptor(files, layer)).collect::<io::Result<_>>()?;
+    let config = descriptor(files, &image.config)?;
+    Ok(json!({ "config": config, "layers": layers }).to_string())
 }
 
-/// The image's manifest, as a registry would have it.
-fn manifest(files: &Files, image: &Saved) -> io::Result<String> {
-    let blob = |path: &PathBuf| {
-        found(files, path).map(|(digest, size)| json!({ "digest": digest, "size": size }))
-    };
-    let layers = image.layers.iter().map(blob).collect::<io::Result<Vec<_>>>()?;
-    Ok(json!({ "config": blob(&image.config)?, "layers": layers }).to_string())
+fn descriptor(files: &ArchiveFiles, path: &Path) -> io::Result<Value> {
+    let blob = find_blob(files, path)?;
+    Ok(json!({ "digest": blob.digest, "size": blob.size }))
 }
 
 #[cfg(test)]

@@ -1,5 +1,13 @@
-//! The cache of images, and the way of an image through it: known or pulled, unpacked, handed out.
-//! How registries are asked is for others.
+//! The image cache. It looks a reference up, pulls the image if the pull policy asks for that,
+//! unpacks it, and hands it out.
+//!
+//! The cache's directory has these folders:
+//!
+//! * `references`: a JSON record for each image name, which points to a manifest.
+//! * `blobs`: manifests, configurations and layers, by digest.
+//! * `trees`: the unpacked images.
+//! * `partial`: files and trees that are being written or removed.
+//! * `locks`: a lock file for each blob and each tree.
 
 use super::{
     Config, ImageError,
@@ -7,7 +15,7 @@ use super::{
     digest::Digest,
     lock,
     manifest::{Document, Manifest},
-    pull::{Progress, Stage, pull},
+    pull::{Progress, PulledDigests, Stage, pull},
     reference::Reference,
     registries::Registries,
     survey::Directories,
@@ -27,55 +35,55 @@ use std::{
 };
 use tempfile::NamedTempFile;
 
-/// When a registry is asked, as `imagePullPolicy` says it.
+/// When an image is pulled, like a container's `imagePullPolicy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Pull {
-    /// Only where the cache has no such image.
+    /// Pull only if the cache has no such image.
     #[default]
     IfNotPresent,
-    /// Each time, whether there is a newer one. Where the registry does not answer, the image of
-    /// the cache is used.
+    /// Check for a newer image each time. If the registry does not respond, use the cached image.
     Always,
-    /// Not at all.
+    /// Never pull.
     Never,
 }
 
-/// An image that is ready. It stays in the cache at least as long as this lives, or a clone of it.
+/// An unpacked image. It stays in the cache at least as long as this value or a clone of it lives.
 #[derive(Clone, Debug)]
 pub struct Image {
-    /// Its name in full: `docker.io/library/redis:7`.
+    /// The full name, such as `docker.io/library/redis:7`.
     pub reference: String,
-    /// What the registry gives for the reference: `sha256:…`. For an image of Docker's it is
-    /// Docker's number.
+    /// The digest that the registry gave for the reference: `sha256:…`. For an image from Docker
+    /// it is Docker's image id.
     pub digest: String,
-    /// Whether it came from Docker, or from an archive, and not from a registry.
+    /// Whether the image came from Docker or an archive, and not from a registry.
     pub is_saved: bool,
-    /// Its files, as the lower folder of an overlay. Never to be written.
+    /// The root of the image's files, for the lower directory of an overlay. It must never be
+    /// written to.
     pub tree: PathBuf,
-    /// How a container of it starts.
+    /// How a container of the image starts.
     pub config: Config,
-    /// Whether all files have their owners. They have not where this user namespace lacks them; all
-    /// then belong to the user.
+    /// Whether all files have the owners that the image gives them. If this user namespace lacks
+    /// those owners, the files belong to the current user.
     pub owners: bool,
-    /// Why it is not known whether there is a newer one, where that was to be asked.
+    /// Why the check for a newer image was not made, if the pull policy asked for one.
     pub unchecked: Option<String>,
     /// The mode and owner that a container must give to these directories of the tree.
     pub(crate) directories: Directories,
-    /// Held as long as it is in use.
+    /// Keeps other processes from removing the image.
     _used: Arc<lock::Lock>,
 }
 
 impl Image {
-    /// The mode, uid and gid that a container sees at this path, if the image has it.
+    /// Returns the mode, uid and gid that a container sees at this path, if the image has it.
     pub(crate) fn attributes(&self, path: &Path) -> Option<(u32, u32, u32)> {
         if let Some(attributes) = self.directories.get(path) {
             return Some(*attributes);
         }
-        let opened =
-            open_beneath(File::open(&self.tree).ok()?, path, OFlag::O_RDONLY | OFlag::O_NONBLOCK)
-                .ok()?;
-        let entry = File::from(opened).metadata().ok()?;
-        Some((entry.mode() & 0o7777, entry.uid(), entry.gid()))
+
+        let root = File::open(&self.tree).ok()?;
+        let opened = open_beneath(root, path, OFlag::O_RDONLY | OFlag::O_NONBLOCK).ok()?;
+        let metadata = File::from(opened).metadata().ok()?;
+        Some((metadata.mode() & 0o7777, metadata.uid(), metadata.gid()))
     }
 }
 
@@ -85,42 +93,51 @@ pub struct Store {
     pub(super) directory: PathBuf,
 }
 
-/// What a reference meant when it was pulled.
+/// The digests that an image name resolved to when it was pulled or loaded.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) reference: String,
-    /// What the registry gave for the reference: an index or a manifest.
+    /// The digest of the index or manifest that the registry sent for the reference.
     pub(super) digest: Digest,
-    /// The manifest for this machine.
+    /// The digest of the manifest for this machine.
     pub(super) manifest: Digest,
-    /// Whether it came from an archive.
+    /// Whether the image came from an archive.
     #[serde(default)]
     pub(super) is_saved: bool,
 }
 
+/// An image whose blobs are in the cache.
+pub(super) struct ResolvedImage {
+    pub(super) record: Record,
+    /// See [`Image::unchecked`].
+    unchecked: Option<String>,
+}
+
 impl Store {
-    /// Opens the cache in `directory`; makes it where there is none.
+    /// Opens the cache in `directory`, and creates it if it does not exist.
     ///
     /// # Errors
-    /// The folder cannot be made.
+    /// The folder cannot be created.
     pub fn open(directory: &Path) -> io::Result<Self> {
         let directory = absolute(directory)?;
-        for part in ["blobs", "locks", "partial", "references", "trees"] {
-            // Images have programs that run as their owner. Nobody else gets at them here.
-            DirBuilder::new().recursive(true).mode(0o700).create(directory.join(part))?;
+        for folder in ["blobs", "locks", "partial", "references", "trees"] {
+            // Images contain setuid programs, which other users must not reach.
+            DirBuilder::new().recursive(true).mode(0o700).create(directory.join(folder))?;
         }
         Ok(Self { directory })
     }
 
-    /// The image that `reference` names, pulled where `policy` says so. Blocks, for minutes where
-    /// an image is large and the network slow. [`Pull::Always`] waits for a registry that does not
-    /// answer each time; after the first, [`Registries::offline`] saves the rest.
+    /// Returns the unpacked image that `reference` names, and pulls it first if `policy` says so.
     ///
-    /// Runs in the user namespace in which the image is to be used, because its files get their
+    /// This blocks, for minutes if the image is large and the network slow. With [`Pull::Always`],
+    /// every call waits for a registry that does not respond. Set [`Registries::offline`] after the
+    /// first such call to avoid that.
+    ///
+    /// Call this in the user namespace in which the image will be used, because its files get their
     /// owners there.
     ///
     /// # Errors
-    /// [`ImageError`]; the cache then holds nothing half done.
+    /// [`ImageError`]. The cache then holds no partial files.
     pub fn image(
         &self,
         reference: &str,
@@ -129,168 +146,185 @@ impl Store {
         progress: &dyn Fn(Progress),
     ) -> Result<Image, ImageError> {
         let reference = Reference::parse(reference)?;
-        let unusable = |cause| ImageError::writing(&reference, &self.directory, cause);
-        self.remove_leftovers().map_err(unusable)?;
-        let _pulling = lock::shared(&self.directory.join("lock")).map_err(unusable)?;
+        let cache_error = |cause| ImageError::writing(&reference, &self.directory, cause);
+        self.remove_leftovers().map_err(cache_error)?;
+        let _pulling = lock::shared(&self.lock_file()).map_err(cache_error)?;
 
         // The first attempt removes damaged layers, and the second one pulls them.
         for _ in 0..2 {
-            let (record, unchecked) = self.resolve(&reference, policy, registries, progress)?;
-            if let Some(image) = self.unpack(&reference, record, progress)? {
-                return Ok(Image { unchecked, ..image });
+            let resolved = self.resolve(&reference, policy, registries, progress)?;
+            if let Some(image) = self.unpack(&reference, resolved, progress)? {
+                return Ok(image);
             }
         }
-        Err(unusable(io::Error::other("its files change after they are written")))
+        Err(cache_error(io::Error::other("its files change after they are written")))
     }
 
-    /// The record of an image whose blobs are in the cache, and why the registry was not asked for
-    /// a newer one. The caller holds the lock.
+    /// Finds an image in the cache, or pulls it, as `policy` says. The caller must hold the lock of
+    /// the cache.
     pub(super) fn resolve(
         &self,
         reference: &Reference,
         policy: Pull,
         registries: &Registries,
         progress: &dyn Fn(Progress),
-    ) -> Result<(Record, Option<String>), ImageError> {
-        let unusable = |cause| ImageError::writing(reference, &self.directory, cause);
-        let file = self.record_file(&reference.to_string());
-        let known = self.record(&file);
-        // What has a digest never changes.
-        let current = known.is_some() && (policy != Pull::Always || reference.digest.is_some());
-        let refused = match policy {
-            Pull::Never => Some("its pull policy is Never"),
-            _ if registries.offline => Some("no registry may be asked"),
-            _ => None,
-        };
-        let (record, unchecked) = match (known, refused) {
-            (Some(known), _) if current => (known, None),
-            (Some(known), Some(reason)) => (known, Some(reason.to_owned())),
+    ) -> Result<ResolvedImage, ImageError> {
+        let record_file = self.record_file(&reference.to_string());
+        let cached = self.record(&record_file);
+        // An image that is named by its digest never changes.
+        let wants_newest = policy == Pull::Always && reference.digest.is_none();
+
+        let resolved = match (cached, reason_not_to_pull(policy, registries)) {
+            (Some(record), _) if !wants_newest => ResolvedImage { record, unchecked: None },
+            (Some(record), Some(reason)) => {
+                ResolvedImage { record, unchecked: Some(reason.to_owned()) }
+            }
             (None, Some(reason)) => {
                 return Err(ImageError::NotCached { reference: reference.to_string(), reason });
             }
-            (known, None) => {
-                let before =
-                    known.as_ref().map(|known| (known.digest.clone(), known.manifest.clone()));
-                match (pull(&self.blobs(), registries, reference, before.as_ref(), progress), known)
-                {
-                    (Ok((digest, manifest)), _) => {
-                        let record = Record {
-                            reference: reference.to_string(),
-                            digest,
-                            manifest,
-                            is_saved: false,
-                        };
-                        self.write_record(&file, &record).map_err(unusable)?;
-                        (record, None)
-                    }
-                    // Perhaps it was built on this machine, and no registry has it.
-                    (Err(error), Some(known)) if error.is_outage() || known.is_saved => {
-                        let unchecked = error.is_outage().then(|| error.to_string());
-                        (known, unchecked)
-                    }
-                    (Err(error), _) => return Err(error),
-                }
+            (cached, None) => {
+                self.pull_and_record(reference, &record_file, cached, registries, progress)?
             }
         };
-        // Says when it was last used.
-        File::open(&file)
-            .and_then(|file| file.set_modified(SystemTime::now()))
-            .map_err(unusable)?;
-        Ok((record, unchecked))
+
+        mark_as_used(&record_file)
+            .map_err(|cause| ImageError::writing(reference, &self.directory, cause))?;
+        Ok(resolved)
     }
 
-    /// The image of a record; `None` if a layer in the cache was damaged.
+    /// Pulls an image and writes its record. If the pull fails, `cached` may be used instead.
+    fn pull_and_record(
+        &self,
+        reference: &Reference,
+        record_file: &Path,
+        cached: Option<Record>,
+        registries: &Registries,
+        progress: &dyn Fn(Progress),
+    ) -> Result<ResolvedImage, ImageError> {
+        let previous = cached.as_ref().map(|record| PulledDigests {
+            digest: record.digest.clone(),
+            manifest: record.manifest.clone(),
+        });
+        let pulled = match pull(&self.blobs(), registries, reference, previous.as_ref(), progress) {
+            Ok(pulled) => pulled,
+            Err(error) => return fall_back_to_cached(cached, error),
+        };
+
+        let record = Record {
+            reference: reference.to_string(),
+            digest: pulled.digest,
+            manifest: pulled.manifest,
+            is_saved: false,
+        };
+        self.write_record(record_file, &record)
+            .map_err(|cause| ImageError::writing(reference, &self.directory, cause))?;
+        Ok(ResolvedImage { record, unchecked: None })
+    }
+
+    /// Unpacks an image, unless that was done before. `None` if a layer in the cache was damaged.
     fn unpack(
         &self,
         reference: &Reference,
-        record: Record,
+        resolved: ResolvedImage,
         progress: &dyn Fn(Progress),
     ) -> Result<Option<Image>, ImageError> {
-        let unusable = |cause| ImageError::writing(reference, &self.directory, cause);
-        let manifest = self.manifest(&record.manifest).map_err(unusable)?;
-        let config = fs::read(self.blobs().path(&manifest.config.digest)).map_err(unusable)?;
-        let (config, _) = Config::parse(&config).map_err(|error| unusable(error.into()))?;
+        let ResolvedImage { record, unchecked } = resolved;
+        let cache_error = |cause| ImageError::writing(reference, &self.directory, cause);
+        let manifest = self.manifest(&record.manifest).map_err(cache_error)?;
+        let config = fs::read(self.blobs().path(&manifest.config.digest)).map_err(cache_error)?;
+        let (config, _) = Config::parse(&config).map_err(|error| cache_error(error.into()))?;
 
-        let done = |done, total| progress(Progress { stage: Stage::Unpack, done, total });
-        let unpacked = match Unpacked::of(&self.blobs(), &record.manifest, &manifest, done) {
+        let on_progress = |done, total| progress(Progress { stage: Stage::Unpack, done, total });
+        let unpacked = match Unpacked::of(&self.blobs(), &record.manifest, &manifest, on_progress) {
             Ok(unpacked) => unpacked,
             Err(Refusal::Damaged) => return Ok(None),
-            Err(Refusal::Cache(cause)) => return Err(unusable(cause)),
-            Err(Refusal::Layer(cause)) => return Err(self.reject(reference, cause)),
+            Err(Refusal::Cache(cause)) => return Err(cache_error(cause)),
+            Err(Refusal::Layer(cause)) => return Err(self.reject_image(reference, cause)),
         };
 
-        let about = unpacked.about().map_err(unusable)?;
-        let used = unpacked.hold().map_err(unusable)?;
+        let metadata = unpacked.about().map_err(cache_error)?;
+        let in_use_lock = unpacked.hold().map_err(cache_error)?;
         Ok(Some(Image {
             reference: record.reference,
             digest: record.digest.to_string(),
             is_saved: record.is_saved,
             tree: unpacked.root(),
             config,
-            owners: about.owners,
-            unchecked: None,
-            directories: about.directories,
-            _used: Arc::new(used),
+            owners: metadata.owners,
+            unchecked,
+            directories: metadata.directories,
+            _used: Arc::new(in_use_lock),
         }))
     }
 
-    /// The error for a layer that cannot be unpacked. The next run asks the registry again, which
-    /// may have a corrected image.
-    fn reject(&self, reference: &Reference, cause: io::Error) -> ImageError {
+    /// Returns the error for a layer that cannot be unpacked. Unless the disk is full, this also
+    /// removes the image's record, so that the next run asks the registry for a corrected image.
+    fn reject_image(&self, reference: &Reference, cause: io::Error) -> ImageError {
         let cause = match ImageError::writing(reference, &self.directory, cause) {
             ImageError::Cache { cause, .. } => cause,
-            full => return full,
+            disk_full => return disk_full,
         };
-        match fs::remove_file(self.record_file(&reference.to_string())) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                ImageError::writing(reference, &self.directory, error)
-            }
-            _ => ImageError::Layer { reference: reference.to_string(), reason: cause.to_string() },
+
+        if let Err(error) = fs::remove_file(self.record_file(&reference.to_string()))
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            return ImageError::writing(reference, &self.directory, error);
         }
+        ImageError::Layer { reference: reference.to_string(), reason: cause.to_string() }
     }
 
-    /// Removes what killed processes left, unless a pull is running.
+    /// Removes the files that killed processes left behind, unless a pull is running.
     ///
     /// # Errors
     /// The cache cannot be read.
     pub fn remove_leftovers(&self) -> io::Result<()> {
-        if let Some(_alone) = lock::try_exclusive(&self.directory.join("lock"))? {
-            for part in ["locks", "partial"] {
-                for entry in fs::read_dir(self.directory.join(part))?.flatten() {
-                    // What belongs to users of another namespace is left to a run there.
-                    let _ = remove_all(&entry.path());
-                }
+        let Some(_lock) = lock::try_exclusive(&self.lock_file())? else { return Ok(()) };
+        for folder in ["locks", "partial"] {
+            for entry in fs::read_dir(self.directory.join(folder))?.flatten() {
+                // Files that belong to users of another user namespace are left to a run there.
+                let _ = remove_all(&entry.path());
             }
         }
         Ok(())
     }
 
-    /// Where it is written what a reference means on machines like this one.
+    /// Returns the lock file of the whole cache. Pulls share the lock, and removals take it
+    /// exclusively.
+    pub(super) fn lock_file(&self) -> PathBuf {
+        self.directory.join("lock")
+    }
+
+    /// Returns the path of the record for an image name on this machine's architecture.
     pub(super) fn record_file(&self, reference: &str) -> PathBuf {
         let name = Digest::of(format!("{} {reference}", consts::ARCH).as_bytes());
         self.directory.join("references").join(format!("{}.json", name.hex()))
     }
 
-    /// What is written there, if all that it needs is in the cache.
+    /// Reads a record. `None` if it is missing or unreadable, or the cache lacks one of its blobs.
     pub(super) fn record(&self, file: &Path) -> Option<Record> {
         let record: Record = serde_json::from_slice(&fs::read(file).ok()?).ok()?;
         let manifest = self.manifest(&record.manifest).ok()?;
+
+        // The digests of the layers are checked later, when the layers are read.
         let blobs = self.blobs();
-        // The layers are checked when they are read.
-        let is_described =
-            blobs.is_intact(&record.manifest) && blobs.is_intact(&manifest.config.digest);
-        (is_described && manifest.layers.iter().all(|layer| blobs.has(layer))).then_some(record)
+        let is_complete = blobs.is_intact(&record.manifest)
+            && blobs.is_intact(&manifest.config.digest)
+            && manifest.layers.iter().all(|layer| blobs.has(layer));
+        is_complete.then_some(record)
     }
 
+    /// Writes a record atomically.
     pub(super) fn write_record(&self, file: &Path, record: &Record) -> io::Result<()> {
-        let part = NamedTempFile::new_in(self.directory.join("partial"))?;
-        serde_json::to_writer(&part, record)?;
-        part.persist(file)?;
+        let temporary = NamedTempFile::new_in(self.directory.join("partial"))?;
+        serde_json::to_writer(&temporary, record)?;
+        temporary.persist(file)?;
         Ok(())
     }
 
+    /// Reads a manifest from the cache.
     pub(super) fn manifest(&self, digest: &Digest) -> io::Result<Manifest> {
-        match Document::parse(&fs::read(self.blobs().path(digest))?) {
+        let bytes = fs::read(self.blobs().path(digest))?;
+        match Document::parse(&bytes) {
             Ok(Document::Image(manifest)) => Ok(manifest),
             _ => Err(io::Error::other("a manifest in it is damaged")),
         }
@@ -299,6 +333,37 @@ impl Store {
     pub(super) fn blobs(&self) -> Blobs<'_> {
         Blobs { cache: &self.directory }
     }
+}
+
+/// Returns why no registry may be contacted, or `None` if a pull is allowed.
+fn reason_not_to_pull(policy: Pull, registries: &Registries) -> Option<&'static str> {
+    if policy == Pull::Never {
+        Some("its pull policy is Never")
+    } else if registries.offline {
+        Some("no registry may be asked")
+    } else {
+        None
+    }
+}
+
+/// Returns the cached image after a failed pull, if the error allows that, and otherwise the error.
+fn fall_back_to_cached(
+    cached: Option<Record>,
+    error: ImageError,
+) -> Result<ResolvedImage, ImageError> {
+    match cached {
+        Some(record) if error.is_outage() => {
+            Ok(ResolvedImage { record, unchecked: Some(error.to_string()) })
+        }
+        // The image may have been built on this machine, so that no registry has it.
+        Some(record) if record.is_saved => Ok(ResolvedImage { record, unchecked: None }),
+        _ => Err(error),
+    }
+}
+
+/// Sets the modification time of a record, which says when its image was last used.
+fn mark_as_used(record_file: &Path) -> io::Result<()> {
+    File::open(record_file)?.set_modified(SystemTime::now())
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Walks an unpacked image: to see whether it is still as it was written, and to let the owner of
-//! the cache remove it.
+//! Walks an unpacked image: to check that it is unchanged, and to make it removable by the owner of
+//! the cache.
 
 use super::digest::Digest;
 use nix::unistd::geteuid;
@@ -15,66 +15,84 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Mode, uid and gid of directories, by their paths in the image.
+/// The mode, uid and gid of directories, by their paths in the image.
 pub(super) type Directories = BTreeMap<PathBuf, (u32, u32, u32)>;
 
-/// The owner may list, enter and change a directory.
-const OWNER_MAY_ALL: u32 = 0o700;
+/// The mode bits that let the owner list, enter and change a directory.
+const OWNER_RWX: u32 = 0o700;
 
-/// A digest of the path, kind, mode and owner of each entry, and of the size and time of each file.
+/// Returns a digest of the path, type, mode and owner of each entry, and of the size and
+/// modification time of each file.
 pub(super) fn fingerprint(root: &Path) -> io::Result<Digest> {
     let mut hasher = Sha256::new();
-    walk(root, Path::new("/"), &mut |_, path, entry| {
-        let content = if entry.is_file() { (entry.len(), entry.mtime()) } else { (0, 0) };
-        hasher.update(path.as_os_str().as_bytes());
-        hasher.update(format!("\0{} {} {} {content:?}\0", entry.mode(), entry.uid(), entry.gid()));
+    walk(root, Path::new("/"), &mut |_, image_path, metadata| {
+        hash_entry(&mut hasher, image_path, metadata);
         Ok(())
     })?;
     Ok(Digest::finished(hasher))
 }
 
-/// Gives this user each directory that `rm -r` could not empty. Returns what these had before,
-/// which each container gets back.
+fn hash_entry(hasher: &mut Sha256, image_path: &Path, metadata: &Metadata) {
+    let size_and_time =
+        if metadata.is_file() { (metadata.len(), metadata.mtime()) } else { (0, 0) };
+    hasher.update(image_path.as_os_str().as_bytes());
+    hasher.update(format!(
+        "\0{} {} {} {size_and_time:?}\0",
+        metadata.mode(),
+        metadata.uid(),
+        metadata.gid()
+    ));
+}
+
+/// Gives the current user each directory that `rm -r` could not empty. Returns the original modes
+/// and owners of these directories, which each container gets back.
 pub(super) fn make_removable(root: &Path) -> io::Result<Directories> {
     let user = geteuid().as_raw();
-    let mut changed = Directories::new();
-    walk(root, Path::new("/"), &mut |place, path, entry| {
-        let is_open = entry.uid() == user && entry.mode() & OWNER_MAY_ALL == OWNER_MAY_ALL;
-        // The list is kept as JSON, which has only text.
-        if !entry.is_dir() || is_open || is_empty(place) || path.to_str().is_none() {
+    let mut originals = Directories::new();
+    walk(root, Path::new("/"), &mut |host_path, image_path, metadata| {
+        // The result is stored as JSON, which cannot hold a path that is not UTF-8.
+        if !blocks_removal(host_path, metadata, user) || image_path.to_str().is_none() {
             return Ok(());
         }
 
-        let mode = entry.mode() & 0o7777;
-        changed.insert(path.to_owned(), (mode, entry.uid(), entry.gid()));
-        lchown(place, Some(user), None)?;
-        fs::set_permissions(place, Permissions::from_mode(mode | OWNER_MAY_ALL))
+        let mode = metadata.mode() & 0o7777;
+        originals.insert(image_path.to_owned(), (mode, metadata.uid(), metadata.gid()));
+        lchown(host_path, Some(user), None)?;
+        fs::set_permissions(host_path, Permissions::from_mode(mode | OWNER_RWX))
     })?;
-    Ok(changed)
+    Ok(originals)
+}
+
+/// Whether the path is a directory with entries that `user` may be unable to remove.
+fn blocks_removal(path: &Path, metadata: &Metadata, user: u32) -> bool {
+    let has_full_access = metadata.uid() == user && metadata.mode() & OWNER_RWX == OWNER_RWX;
+    metadata.is_dir() && !has_full_access && !is_empty(path)
 }
 
 fn is_empty(directory: &Path) -> bool {
     fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_none())
 }
 
-/// Visits each entry with its place on this machine and its path in the image, a directory before
-/// its content. It follows no link.
+/// Calls `visit` with each entry's path on this machine, its path in the image, and its metadata.
+/// A directory comes before its entries, which are sorted by name. Links are not followed.
 fn walk(
-    place: &Path,
-    path: &Path,
+    host_path: &Path,
+    image_path: &Path,
     visit: &mut dyn FnMut(&Path, &Path, &Metadata) -> io::Result<()>,
 ) -> io::Result<()> {
-    let entry = fs::symlink_metadata(place)?;
-    visit(place, path, &entry)?;
-    if !entry.is_dir() {
+    let metadata = fs::symlink_metadata(host_path)?;
+    visit(host_path, image_path, &metadata)?;
+    if !metadata.is_dir() {
         return Ok(());
     }
 
-    let mut names =
-        fs::read_dir(place)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+    let mut names = Vec::new();
+    for entry in fs::read_dir(host_path)? {
+        names.push(entry?.file_name());
+    }
     names.sort();
     for name in names {
-        walk(&place.join(&name), &path.join(&name), visit)?;
+        walk(&host_path.join(&name), &image_path.join(&name), visit)?;
     }
     Ok(())
 }

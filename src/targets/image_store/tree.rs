@@ -1,8 +1,8 @@
-//! A tree of files that is written as if it were the root of the file system: links of an image
-//! lead to places of the image, never outside.
+//! Writes the files of an image into a folder as if that were the root of the file system: the
+//! image's links lead to paths in the image, never outside.
 //!
-//! It knows nothing of archives. Every path is resolved by the kernel beneath the tree (`openat2`
-//! with `RESOLVE_IN_ROOT`), so this needs no privilege.
+//! The kernel resolves every path beneath the folder (`openat2` with `RESOLVE_IN_ROOT`), so this
+//! needs no privileges. Archives are read elsewhere.
 
 use nix::{
     dir::{Dir, Type},
@@ -31,21 +31,22 @@ use std::{
     time::Duration,
 };
 
-/// Folders within folders; more than any image has, and few enough that a tree can always be
-/// removed.
-const DEPTH: u32 = 200;
-/// Folders and links on the way to one that is missing.
-const STEPS: u32 = 2 * DEPTH;
-const FOLDER: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_CLOEXEC);
+/// The limit for nested folders. It is more than any image has, and low enough that a tree can
+/// always be removed.
+const MAX_DEPTH: u32 = 200;
+/// The limit for the folders and links that are followed on the way to a missing folder.
+const MAX_STEPS: u32 = 2 * MAX_DEPTH;
 
-/// Says that an open file is meant, and no name in it. Other systems have no such thing, and unpack
-/// nothing.
+const FOLDER_FLAGS: OFlag = OFlag::O_DIRECTORY.union(OFlag::O_CLOEXEC);
+
+/// Makes a system call act on an open file itself, and not on a name in it. Only Linux has this
+/// flag, and other systems unpack nothing.
 #[cfg(target_os = "linux")]
-const ITSELF: AtFlags = AtFlags::AT_EMPTY_PATH;
+const EMPTY_PATH: AtFlags = AtFlags::AT_EMPTY_PATH;
 #[cfg(not(target_os = "linux"))]
-const ITSELF: AtFlags = AtFlags::empty();
+const EMPTY_PATH: AtFlags = AtFlags::empty();
 
-/// Who may do what with an entry, and when it was changed.
+/// The mode, owner and modification time of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Attributes {
     pub(super) mode: u32,
@@ -55,275 +56,294 @@ pub(super) struct Attributes {
     pub(super) modified: u64,
 }
 
-/// What folders get that no entry describes.
-const IMPLIED: Attributes = Attributes { mode: 0o755, uid: 0, gid: 0, modified: 0 };
+/// The attributes of a folder that has no entry of its own in any layer.
+const IMPLIED_FOLDER: Attributes = Attributes { mode: 0o755, uid: 0, gid: 0, modified: 0 };
 
-/// A tree that is being written, layer by layer.
+/// Writes the root file system of an image, layer by layer.
 pub(super) struct Tree {
     root: OwnedFd,
-    /// By inode. They get their modes and times at the end, because both would hinder or be changed
-    /// by what comes into them.
-    folders: HashMap<u64, Folder>,
-    /// What this layer brought: the folder's inode and the name.
-    brought: HashSet<(u64, OsString)>,
+    /// All folders, by inode.
+    folders: HashMap<u64, PendingFolder>,
+    /// The entries that the current layer has written, each as its folder's inode and its name.
+    /// Whiteouts spare them.
+    in_current_layer: HashSet<(u64, OsString)>,
     /// Whether every entry could be given its owner.
-    owners: bool,
+    has_all_owners: bool,
 }
 
-struct Folder {
+/// A folder whose mode and time are set only at the end. The mode could prevent writing into the
+/// folder, and each write would change the time.
+struct PendingFolder {
     mode: u32,
     modified: u64,
+    /// The number of folders above this one.
     depth: u32,
 }
 
-/// A name in a folder that is open.
-struct Place {
+impl PendingFolder {
+    fn implied(depth: u32) -> Self {
+        Self { mode: IMPLIED_FOLDER.mode, modified: IMPLIED_FOLDER.modified, depth }
+    }
+}
+
+/// A name in an open folder. The entry need not exist.
+struct EntryLocation {
     folder: OwnedFd,
-    inode: u64,
+    folder_inode: u64,
     name: OsString,
 }
 
+/// An entry in the listing of a folder.
+struct FolderEntry {
+    name: OsString,
+    /// `None` if the file system does not report the type.
+    file_type: Option<Type>,
+}
+
 impl Tree {
-    /// Writes into the empty folder `root`.
+    /// Starts a tree in the empty folder `root`.
     pub(super) fn new(root: &Path) -> io::Result<Self> {
         let root = OwnedFd::from(File::open(root)?);
-        match open_beneath(&root, Path::new(""), FOLDER) {
+        match open_beneath(&root, Path::new(""), FOLDER_FLAGS) {
+            Ok(_) => {}
             Err(Errno::ENOSYS | Errno::EPERM) => {
                 return Err(io::Error::other(
                     "this needs the system call openat2: Linux 5.6, and a container runtime that \
                      lets it through",
                 ));
             }
-            opened => opened?,
-        };
-        let folder = Folder { mode: IMPLIED.mode, modified: IMPLIED.modified, depth: 0 };
-        let folders = HashMap::from([(fstat(&root)?.st_ino, folder)]);
-        Ok(Self { root, folders, brought: HashSet::new(), owners: true })
+            Err(error) => return Err(error.into()),
+        }
+
+        let folders = HashMap::from([(fstat(&root)?.st_ino, PendingFolder::implied(0))]);
+        Ok(Self { root, folders, in_current_layer: HashSet::new(), has_all_owners: true })
     }
 
-    /// From here on, everything that is there belongs to lower layers.
+    /// Starts a new layer. Everything that was written so far now belongs to lower layers.
     pub(super) fn next_layer(&mut self) {
-        self.brought.clear();
+        self.in_current_layer.clear();
     }
 
-    /// Makes a folder, or changes the attributes of one that is there.
+    /// Creates a folder, or changes the attributes of an existing one. An empty path is the root.
     pub(super) fn folder(&mut self, path: &Path, attributes: Attributes) -> io::Result<()> {
         let folder = if path.as_os_str().is_empty() {
             self.root.try_clone()?
         } else {
-            let place = self.place(path)?;
-            match openat(
-                &place.folder,
-                place.name.as_os_str(),
-                FOLDER | OFlag::O_NOFOLLOW,
-                Mode::empty(),
-            ) {
-                Ok(folder) => folder,
-                Err(Errno::ENOENT) => self.new_folder(&place)?,
-                Err(Errno::ENOTDIR | Errno::ELOOP) => {
-                    remove(&place.folder, &place.name)?;
-                    self.new_folder(&place)?
-                }
-                Err(error) => return Err(error.into()),
-            }
+            let location = self.claim(path)?;
+            self.open_or_replace_with_folder(&location)?
         };
-        self.set_owner(&folder, OsStr::new(""), attributes, ITSELF)?;
-        if let Some(folder) = self.folders.get_mut(&fstat(&folder)?.st_ino) {
-            (folder.mode, folder.modified) = (attributes.mode, attributes.modified);
+
+        self.set_owner(&folder, OsStr::new(""), attributes, EMPTY_PATH)?;
+        if let Some(pending) = self.folders.get_mut(&fstat(&folder)?.st_ino) {
+            pending.mode = attributes.mode;
+            pending.modified = attributes.modified;
         }
         Ok(())
     }
 
-    /// Writes a file, in the place of whatever is there; gives its length.
+    /// Writes a file, which replaces any existing entry. Returns the file's length.
     pub(super) fn file(
         &mut self,
         path: &Path,
         attributes: Attributes,
         content: &mut dyn Read,
     ) -> io::Result<u64> {
-        let place = self.free_place(path)?;
+        let location = self.claim_and_clear(path)?;
         let flags =
             OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let mut file = File::from(openat(
-            &place.folder,
-            place.name.as_os_str(),
-            flags,
-            Mode::S_IRUSR | Mode::S_IWUSR,
-        )?);
+        let initial_mode = Mode::S_IRUSR | Mode::S_IWUSR;
+        let descriptor = openat(&location.folder, location.name.as_os_str(), flags, initial_mode)?;
+        let mut file = File::from(descriptor);
         let length = io::copy(content, &mut file)?;
-        // A new owner takes the bits for another user away, so the mode comes after.
-        self.set_owner(&file, OsStr::new(""), attributes, ITSELF)?;
-        fchmod(&file, mode(attributes.mode))?;
-        futimens(&file, &time(attributes.modified), &time(attributes.modified))?;
+
+        // A change of the owner clears the setuid and setgid bits, so the mode is set afterwards.
+        self.set_owner(&file, OsStr::new(""), attributes, EMPTY_PATH)?;
+        set_mode_and_time(&file, attributes.mode, attributes.modified)?;
         Ok(length)
     }
 
-    /// Makes a symbolic link, which may lead anywhere.
+    /// Creates a symbolic link, which replaces any existing entry. Its target is not checked.
     pub(super) fn link(
         &mut self,
         path: &Path,
         target: &Path,
         attributes: Attributes,
     ) -> io::Result<()> {
-        let place = self.free_place(path)?;
-        symlinkat(target, &place.folder, place.name.as_os_str())?;
-        self.set_owner(&place.folder, &place.name, attributes, AtFlags::AT_SYMLINK_NOFOLLOW)?;
-        let time = time(attributes.modified);
-        Ok(utimensat(
-            &place.folder,
-            place.name.as_os_str(),
-            &time,
-            &time,
-            UtimensatFlags::NoFollowSymlink,
-        )?)
+        let EntryLocation { folder, name, .. } = self.claim_and_clear(path)?;
+        symlinkat(target, &folder, name.as_os_str())?;
+
+        self.set_owner(&folder, &name, attributes, AtFlags::AT_SYMLINK_NOFOLLOW)?;
+        let time = to_timespec(attributes.modified);
+        utimensat(&folder, name.as_os_str(), &time, &time, UtimensatFlags::NoFollowSymlink)?;
+        Ok(())
     }
 
-    /// Gives the file at `target` another name.
+    /// Creates a hard link at `path` to the file at `target`.
     pub(super) fn hard_link(&mut self, path: &Path, target: &Path) -> io::Result<()> {
-        let (Some(parent), Some(name)) = (target.parent(), target.file_name()) else {
-            return Err(Errno::EISDIR.into());
-        };
-        let folder = self.open(parent)?;
-        let place = self.place(path)?;
-        if (fstat(&folder)?.st_ino, name) == (place.inode, place.name.as_os_str()) {
+        let (target_parent, target_name) = split_path(target).ok_or(Errno::EISDIR)?;
+        let target_folder = self.open_folder(target_parent)?;
+        let EntryLocation { folder, folder_inode, name } = self.claim(path)?;
+
+        let links_to_itself =
+            fstat(&target_folder)?.st_ino == folder_inode && target_name == name.as_os_str();
+        if links_to_itself {
             return Ok(());
         }
-        remove(&place.folder, &place.name)?;
-        Ok(linkat(&folder, name, &place.folder, place.name.as_os_str(), AtFlags::empty())?)
+
+        remove_entry(&folder, &name)?;
+        linkat(&target_folder, target_name, &folder, name.as_os_str(), AtFlags::empty())?;
+        Ok(())
     }
 
-    /// Removes what lower layers have at `path`.
+    /// Applies a whiteout: removes the entry that lower layers have at `path`.
     pub(super) fn white_out(&mut self, path: &Path) -> io::Result<()> {
-        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { return Ok(()) };
-        match self.open(parent) {
-            Ok(folder) => Ok(self.hide(&folder, name)?),
-            Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Removes what lower layers have in the folder `path`.
-    pub(super) fn make_opaque(&mut self, path: &Path) -> io::Result<()> {
-        match self.open(path) {
-            Ok(folder) => names(folder.try_clone()?)?
-                .into_iter()
-                .try_for_each(|(name, _)| Ok(self.hide(&folder, &name)?)),
-            Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP) => Ok(()),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Gives folders their modes and times; says whether all owners are right.
-    pub(super) fn finish(self) -> io::Result<bool> {
-        self.finish_folder(&self.root)?;
-        Ok(self.owners)
-    }
-
-    fn finish_folder(&self, folder: &OwnedFd) -> io::Result<()> {
-        for (name, kind) in names(folder.try_clone()?)? {
-            if matches!(kind, None | Some(Type::Directory)) {
-                match openat(folder, name.as_os_str(), FOLDER | OFlag::O_NOFOLLOW, Mode::empty()) {
-                    Ok(folder) => self.finish_folder(&folder)?,
-                    Err(Errno::ENOTDIR | Errno::ELOOP) => {}
-                    Err(error) => return Err(error.into()),
-                }
-            }
-        }
-        if let Some(Folder { mode, modified, .. }) = self.folders.get(&fstat(folder)?.st_ino) {
-            fchmod(folder, self::mode(*mode))?;
-            futimens(folder, &time(*modified), &time(*modified))?;
+        let Some((parent, name)) = split_path(path) else { return Ok(()) };
+        if let Some(folder) = self.open_folder_if_present(parent)? {
+            self.remove_from_lower_layers(&folder, name)?;
         }
         Ok(())
     }
 
-    /// The place of `path`, which this layer now has; folders that lead there are made.
-    fn place(&mut self, path: &Path) -> io::Result<Place> {
-        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-            return Err(Errno::EISDIR.into());
-        };
-        let folder = self.open_or_make(parent, 0)?;
-        let inode = fstat(&folder)?.st_ino;
-        self.brought.insert((inode, name.to_owned()));
-        Ok(Place { folder, inode, name: name.to_owned() })
-    }
-
-    /// The place of `path`, with nothing there.
-    fn free_place(&mut self, path: &Path) -> io::Result<Place> {
-        let place = self.place(path)?;
-        remove(&place.folder, &place.name)?;
-        Ok(place)
-    }
-
-    /// Opens the folder `path`; makes it, and those above it, where they are missing.
-    fn open_or_make(&mut self, path: &Path, steps: u32) -> io::Result<OwnedFd> {
-        match self.open(path) {
-            Err(Errno::ENOENT) if steps < STEPS => {}
-            Err(Errno::ENOENT) => return Err(too_deep()),
-            opened => return Ok(opened?),
+    /// Applies an opaque whiteout: removes all entries that lower layers have in the folder `path`.
+    pub(super) fn make_opaque(&mut self, path: &Path) -> io::Result<()> {
+        let Some(folder) = self.open_folder_if_present(path)? else { return Ok(()) };
+        for entry in list_folder(folder.try_clone()?)? {
+            self.remove_from_lower_layers(&folder, &entry.name)?;
         }
-        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-            return Err(Errno::ENOENT.into());
-        };
-        let folder = self.open_or_make(parent, steps + 1)?;
-        match readlinkat(&folder, name) {
-            // A link to a folder that is not there yet: `/var/run`, before there is `/run`.
-            Ok(target) => self.open_or_make(&parent.join(PathBuf::from(target)), steps + 1),
-            Err(_) => {
-                let inode = fstat(&folder)?.st_ino;
-                self.brought.insert((inode, name.to_owned()));
-                let made = self.new_folder(&Place { folder, inode, name: name.to_owned() })?;
-                self.set_owner(&made, OsStr::new(""), IMPLIED, ITSELF)?;
-                Ok(made)
+        Ok(())
+    }
+
+    /// Sets the modes and times of all folders. Returns whether every entry got its owner.
+    pub(super) fn finish(self) -> io::Result<bool> {
+        self.finish_folder(&self.root)?;
+        Ok(self.has_all_owners)
+    }
+
+    /// Sets the mode and time of a folder, after those of its subfolders.
+    fn finish_folder(&self, folder: &OwnedFd) -> io::Result<()> {
+        for entry in list_folder(folder.try_clone()?)? {
+            let may_be_folder = matches!(entry.file_type, None | Some(Type::Directory));
+            if !may_be_folder {
+                continue;
+            }
+            match open_subfolder(folder, &entry.name) {
+                Ok(subfolder) => self.finish_folder(&subfolder)?,
+                Err(Errno::ENOTDIR | Errno::ELOOP) => {}
+                Err(error) => return Err(error.into()),
             }
         }
+
+        if let Some(pending) = self.folders.get(&fstat(folder)?.st_ino) {
+            set_mode_and_time(folder, pending.mode, pending.modified)?;
+        }
+        Ok(())
     }
 
-    fn new_folder(&mut self, place: &Place) -> io::Result<OwnedFd> {
-        let depth = self.folders.get(&place.inode).map_or(0, |folder| folder.depth) + 1;
-        if depth > DEPTH {
+    /// Marks `path` as an entry of the current layer, and creates the folders that lead to it.
+    fn claim(&mut self, path: &Path) -> io::Result<EntryLocation> {
+        let (parent, name) = split_path(path).ok_or(Errno::EISDIR)?;
+        let folder = self.open_or_create_folders(parent, 0)?;
+        self.claim_in(folder, name)
+    }
+
+    /// Marks a name in an open folder as an entry of the current layer.
+    fn claim_in(&mut self, folder: OwnedFd, name: &OsStr) -> io::Result<EntryLocation> {
+        let folder_inode = fstat(&folder)?.st_ino;
+        self.in_current_layer.insert((folder_inode, name.to_owned()));
+        Ok(EntryLocation { folder, folder_inode, name: name.to_owned() })
+    }
+
+    /// Claims `path` for the current layer, and removes any existing entry there.
+    fn claim_and_clear(&mut self, path: &Path) -> io::Result<EntryLocation> {
+        let location = self.claim(path)?;
+        remove_entry(&location.folder, &location.name)?;
+        Ok(location)
+    }
+
+    /// Opens the folder `path`. Creates it and its parents if they are missing. `steps` is the
+    /// depth of the recursion.
+    fn open_or_create_folders(&mut self, path: &Path, steps: u32) -> io::Result<OwnedFd> {
+        match self.open_folder(path) {
+            Ok(folder) => return Ok(folder),
+            Err(Errno::ENOENT) => {}
+            Err(error) => return Err(error.into()),
+        }
+        if steps >= MAX_STEPS {
             return Err(too_deep());
         }
-        mkdirat(&place.folder, place.name.as_os_str(), Mode::S_IRWXU)?;
-        let folder = openat(
-            &place.folder,
-            place.name.as_os_str(),
-            FOLDER | OFlag::O_NOFOLLOW,
-            Mode::empty(),
-        )?;
-        self.folders.insert(
-            fstat(&folder)?.st_ino,
-            Folder { mode: IMPLIED.mode, modified: IMPLIED.modified, depth },
-        );
+
+        let (parent, name) = split_path(path).ok_or(Errno::ENOENT)?;
+        let parent_folder = self.open_or_create_folders(parent, steps + 1)?;
+        if let Ok(target) = readlinkat(&parent_folder, name) {
+            // This is a link to a folder that does not exist yet: `/var/run`, before `/run`.
+            return self.open_or_create_folders(&parent.join(PathBuf::from(target)), steps + 1);
+        }
+
+        let location = self.claim_in(parent_folder, name)?;
+        let folder = self.create_folder(&location)?;
+        self.set_owner(&folder, OsStr::new(""), IMPLIED_FOLDER, EMPTY_PATH)?;
         Ok(folder)
     }
 
-    /// Removes `name` as far as this layer did not bring it.
-    fn hide(&self, folder: &OwnedFd, name: &OsStr) -> nix::Result<()> {
-        let brought = self.brought.contains(&(fstat(folder)?.st_ino, name.to_owned()));
-        match openat(folder, name, FOLDER | OFlag::O_NOFOLLOW, Mode::empty()) {
-            Ok(inner) => {
-                for (name, _) in names(inner.try_clone().map_err(|_| Errno::EMFILE)?)? {
-                    self.hide(&inner, &name)?;
-                }
-                match if brought {
-                    Ok(())
-                } else {
-                    unlinkat(folder, name, UnlinkatFlags::RemoveDir)
-                } {
-                    // Something in it is new.
-                    Err(Errno::ENOTEMPTY) => Ok(()),
-                    removed => removed,
-                }
-            }
-            Err(Errno::ENOENT) => Ok(()),
-            Err(Errno::ENOTDIR | Errno::ELOOP) if brought => Ok(()),
+    /// Opens the folder at `location`. If there is none, a new one replaces any file or link there.
+    fn open_or_replace_with_folder(&mut self, location: &EntryLocation) -> io::Result<OwnedFd> {
+        match open_subfolder(&location.folder, &location.name) {
+            Ok(folder) => Ok(folder),
+            Err(Errno::ENOENT) => self.create_folder(location),
             Err(Errno::ENOTDIR | Errno::ELOOP) => {
-                unlinkat(folder, name, UnlinkatFlags::NoRemoveDir)
+                remove_entry(&location.folder, &location.name)?;
+                self.create_folder(location)
             }
-            Err(error) => Err(error),
+            Err(error) => Err(error.into()),
         }
     }
 
+    fn create_folder(&mut self, location: &EntryLocation) -> io::Result<OwnedFd> {
+        let parent_depth =
+            self.folders.get(&location.folder_inode).map_or(0, |parent| parent.depth);
+        let depth = parent_depth + 1;
+        if depth > MAX_DEPTH {
+            return Err(too_deep());
+        }
+
+        mkdirat(&location.folder, location.name.as_os_str(), Mode::S_IRWXU)?;
+        let folder = open_subfolder(&location.folder, &location.name)?;
+        self.folders.insert(fstat(&folder)?.st_ino, PendingFolder::implied(depth));
+        Ok(folder)
+    }
+
+    /// Removes an entry recursively, except for the parts that the current layer has written.
+    fn remove_from_lower_layers(&self, folder: &OwnedFd, name: &OsStr) -> nix::Result<()> {
+        let folder_inode = fstat(folder)?.st_ino;
+        let is_in_current_layer = self.in_current_layer.contains(&(folder_inode, name.to_owned()));
+
+        let subfolder = match open_subfolder(folder, name) {
+            Ok(subfolder) => subfolder,
+            Err(Errno::ENOENT) => return Ok(()),
+            // The entry is a file or a link.
+            Err(Errno::ENOTDIR | Errno::ELOOP) => {
+                if is_in_current_layer {
+                    return Ok(());
+                }
+                return unlinkat(folder, name, UnlinkatFlags::NoRemoveDir);
+            }
+            Err(error) => return Err(error),
+        };
+
+        for entry in list_folder(duplicate(&subfolder)?)? {
+            self.remove_from_lower_layers(&subfolder, &entry.name)?;
+        }
+        if is_in_current_layer {
+            return Ok(());
+        }
+        match unlinkat(folder, name, UnlinkatFlags::RemoveDir) {
+            // The current layer has written something into the folder.
+            Err(Errno::ENOTEMPTY) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// Sets the owner of an entry. If that is not allowed, the tree notes it and goes on.
     fn set_owner(
         &mut self,
         folder: impl AsFd,
@@ -331,88 +351,122 @@ impl Tree {
         attributes: Attributes,
         flags: AtFlags,
     ) -> io::Result<()> {
-        let (uid, gid) = (Uid::from_raw(attributes.uid), Gid::from_raw(attributes.gid));
+        let uid = Uid::from_raw(attributes.uid);
+        let gid = Gid::from_raw(attributes.gid);
         match fchownat(folder, name, Some(uid), Some(gid), flags) {
-            // Not ours to give away, or an owner whom this user namespace does not have.
-            Err(Errno::EPERM | Errno::EINVAL) => self.owners = false,
-            other => other?,
+            // We may not give files away, or this user namespace lacks the owner.
+            Err(Errno::EPERM | Errno::EINVAL) => self.has_all_owners = false,
+            result => result?,
         }
         Ok(())
     }
 
-    fn open(&self, path: &Path) -> nix::Result<OwnedFd> {
-        open_beneath(&self.root, path, FOLDER)
+    fn open_folder(&self, path: &Path) -> nix::Result<OwnedFd> {
+        open_beneath(&self.root, path, FOLDER_FLAGS)
+    }
+
+    /// Opens a folder of the tree. `None` if the path does not lead to a folder.
+    fn open_folder_if_present(&self, path: &Path) -> nix::Result<Option<OwnedFd>> {
+        match self.open_folder(path) {
+            Ok(folder) => Ok(Some(folder)),
+            Err(Errno::ENOENT | Errno::ENOTDIR | Errno::ELOOP) => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 }
 
 fn too_deep() -> io::Error {
-    io::Error::other(format!("more than {DEPTH} folders within each other"))
+    io::Error::other(format!("more than {MAX_DEPTH} folders within each other"))
 }
 
-/// Other systems have no way to stay beneath a folder.
+/// Always fails: only Linux can confine a path to a folder.
 #[cfg(not(target_os = "linux"))]
 pub(super) fn open_beneath(_root: impl AsFd, _path: &Path, _flags: OFlag) -> nix::Result<OwnedFd> {
     Err(Errno::ENOSYS)
 }
 
-/// Opens `path` as a process would whose root is `root`.
+/// Opens `path` as if `root` were the root of the file system.
 #[cfg(target_os = "linux")]
 pub(super) fn open_beneath(root: impl AsFd, path: &Path, flags: OFlag) -> nix::Result<OwnedFd> {
     use nix::fcntl::{OpenHow, ResolveFlag, openat2};
+
     let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
     let how = OpenHow::new()
         .flags(flags | OFlag::O_CLOEXEC)
         .resolve(ResolveFlag::RESOLVE_IN_ROOT | ResolveFlag::RESOLVE_NO_MAGICLINKS);
     loop {
         match openat2(&root, path, how) {
-            // Something was renamed somewhere on this machine while the kernel went up a folder.
+            // `EAGAIN`: something on this machine was renamed while the kernel resolved a `..`.
             Err(Errno::EAGAIN | Errno::EINTR) => {}
-            opened => return opened,
+            result => return result,
         }
     }
 }
 
-/// Removes whatever is at `path`, if anything is, also folders that nobody may write to.
+/// Removes `path` recursively, including read-only folders. A missing entry is not an error.
 pub(super) fn remove_all(path: &Path) -> io::Result<()> {
-    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
-        return Err(Errno::EISDIR.into());
-    };
-    Ok(remove(&OwnedFd::from(File::open(parent)?), name)?)
+    let (parent, name) = split_path(path).ok_or(Errno::EISDIR)?;
+    let folder = OwnedFd::from(File::open(parent)?);
+    remove_entry(&folder, name)?;
+    Ok(())
 }
 
-fn remove(folder: &OwnedFd, name: &OsStr) -> nix::Result<()> {
+/// Like [`remove_all`], for a name in an open folder.
+fn remove_entry(folder: &OwnedFd, name: &OsStr) -> nix::Result<()> {
     match unlinkat(folder, name, UnlinkatFlags::NoRemoveDir) {
-        Err(Errno::ENOENT) => Ok(()),
-        Err(Errno::EISDIR) => {
-            // If this is refused, so is what follows.
-            let _ = fchmodat(folder, name, Mode::S_IRWXU, FchmodatFlags::FollowSymlink);
-            let inner = openat(folder, name, FOLDER | OFlag::O_NOFOLLOW, Mode::empty())?;
-            for (name, _) in names(inner.try_clone().map_err(|_| Errno::EMFILE)?)? {
-                remove(&inner, &name)?;
-            }
-            unlinkat(folder, name, UnlinkatFlags::RemoveDir)
-        }
-        removed => removed,
+        Ok(()) | Err(Errno::ENOENT) => return Ok(()),
+        Err(Errno::EISDIR) => {}
+        Err(error) => return Err(error),
     }
+
+    // If the mode cannot be changed, the following calls fail too, and report the error.
+    let _ = fchmodat(folder, name, Mode::S_IRWXU, FchmodatFlags::FollowSymlink);
+    let subfolder = open_subfolder(folder, name)?;
+    for entry in list_folder(duplicate(&subfolder)?)? {
+        remove_entry(&subfolder, &entry.name)?;
+    }
+    unlinkat(folder, name, UnlinkatFlags::RemoveDir)
 }
 
-/// What is in a folder, and what it is where the file system says so.
-fn names(folder: OwnedFd) -> nix::Result<Vec<(OsString, Option<Type>)>> {
+/// Opens a folder in `parent`. Fails with `ENOTDIR` or `ELOOP` if the entry is a file or a link.
+fn open_subfolder(parent: &OwnedFd, name: &OsStr) -> nix::Result<OwnedFd> {
+    openat(parent, name, FOLDER_FLAGS | OFlag::O_NOFOLLOW, Mode::empty())
+}
+
+/// Like `try_clone`, with an `Errno` as its error.
+fn duplicate(descriptor: &OwnedFd) -> nix::Result<OwnedFd> {
+    descriptor.try_clone().map_err(|_| Errno::EMFILE)
+}
+
+/// Returns the entries of a folder, without `.` and `..`.
+fn list_folder(folder: OwnedFd) -> nix::Result<Vec<FolderEntry>> {
     let mut folder = Dir::from_fd(folder)?;
-    let entries = folder.iter().map(|entry| {
-        entry.map(|entry| {
-            (OsStr::from_bytes(entry.file_name().to_bytes()).to_owned(), entry.file_type())
-        })
-    });
-    entries.filter(|entry| !matches!(entry, Ok((name, _)) if name == "." || name == "..")).collect()
+    let mut entries = Vec::new();
+    for entry in folder.iter() {
+        let entry = entry?;
+        let name = OsStr::from_bytes(entry.file_name().to_bytes());
+        if name != "." && name != ".." {
+            entries.push(FolderEntry { name: name.to_owned(), file_type: entry.file_type() });
+        }
+    }
+    Ok(entries)
 }
 
-fn mode(bits: u32) -> Mode {
-    Mode::from_bits_truncate(bits as mode_t)
+/// Splits a path into its parent and its last component. `None` for the root, and for a path that
+/// ends with `..`.
+fn split_path(path: &Path) -> Option<(&Path, &OsStr)> {
+    Some((path.parent()?, path.file_name()?))
 }
 
-/// Some file systems refuse what is too far away.
-fn time(seconds: u64) -> TimeSpec {
+fn set_mode_and_time(file: &impl AsFd, mode: u32, modified: u64) -> nix::Result<()> {
+    fchmod(file, Mode::from_bits_truncate(mode as mode_t))?;
+    let time = to_timespec(modified);
+    futimens(file, &time, &time)
+}
+
+/// Converts seconds since 1970. They are capped, because some file systems refuse a time that is
+/// too far in the future.
+fn to_timespec(seconds: u64) -> TimeSpec {
     TimeSpec::from_duration(Duration::from_secs(seconds.min(u32::MAX.into())))
 }
 

@@ -1,5 +1,6 @@
-//! Unpacked images in the cache: each is made once for those who own its files alike, and is whole
-//! or not there. It pulls nothing.
+//! The unpacked images in the cache. An image is unpacked once for each mapping of user ids,
+//! because the owners of its files depend on that. It is written to a temporary folder and renamed
+//! at the end, so it is either complete or absent.
 
 use super::{
     blobs::Blobs,
@@ -19,24 +20,33 @@ use std::{
 };
 use tempfile::TempDir;
 
-/// The folder of an unpacked image.
-pub(super) struct Unpacked(PathBuf);
+const BUFFER_SIZE: usize = 1 << 16;
 
-/// What is known about it.
+/// The number of hexadecimal digits that identify an id mapping in a folder's name.
+const ID_MAP_KEY_LENGTH: usize = 16;
+
+/// An unpacked image in the cache.
+pub(super) struct Unpacked {
+    /// Holds the image's files in `root`, its metadata in `about.json`, and the lock file `used`.
+    directory: PathBuf,
+}
+
+/// The content of an unpacked image's `about.json`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct About {
-    /// Whether every file has its owner.
+    /// Whether every file has the owner that the image gives it.
     pub(super) owners: bool,
+    /// The size of the entries of all layers.
     pub(super) bytes: u64,
     /// The directories that have another owner or mode in the image than in the tree.
     #[serde(default)]
     pub(super) directories: Directories,
-    /// Of the tree as it was written. Earlier versions wrote none.
+    /// The fingerprint of the tree when it was written. Earlier versions of this tool wrote none.
     #[serde(default)]
     fingerprint: Option<Digest>,
 }
 
-/// Why an image is not unpacked.
+/// Why an image was not unpacked.
 pub(super) enum Refusal {
     /// The cache cannot be read or written.
     Cache(io::Error),
@@ -53,20 +63,22 @@ impl From<io::Error> for Refusal {
 }
 
 impl Unpacked {
-    /// The image of `manifest`, whose digest is `digest`; unpacked now, unless it was before.
-    /// `progress` hears of the bytes that are done, and of all.
+    /// Returns the unpacked image of a manifest, and unpacks it first if necessary. `progress` is
+    /// called with the number of bytes that are done, and with their total.
     pub(super) fn of(
         blobs: &Blobs<'_>,
-        digest: &Digest,
+        manifest_digest: &Digest,
         manifest: &Manifest,
         progress: impl Fn(u64, u64),
     ) -> Result<Self, Refusal> {
-        let name = format!("{}-{}", digest.hex(), id_map()?);
-        let unpacked = Self(blobs.cache.join("trees").join(&name));
+        let name = format!("{}-{}", manifest_digest.hex(), id_map_key()?);
+        let unpacked = Self { directory: blobs.cache.join("trees").join(&name) };
         let _lock = lock::exclusive(&blobs.cache.join("locks").join(&name))?;
-        if unpacked.0.exists() {
-            // A run that uses it has accepted it, and would lose its files.
-            if unpacked.is_as_written() || unpacked.is_in_use()? {
+
+        if unpacked.directory.exists() {
+            // A tree in use stays even if it has changed: another run has accepted it, and would
+            // lose its files.
+            if unpacked.is_unchanged() || unpacked.is_in_use()? {
                 return Ok(unpacked);
             }
             tracing::warn!(tree = name, "an unpacked image was changed, and is unpacked again");
@@ -76,92 +88,108 @@ impl Unpacked {
             return Err(Refusal::Damaged);
         }
 
-        let part = TempDir::new_in(blobs.cache.join("partial"))?;
-        let root = part.path().join("root");
-        fs::create_dir(&root)?;
-        let (mut tree, mut left) = (Tree::new(&root).map_err(Refusal::Layer)?, Limits::default());
-        let (mut done, total) = (0, manifest.layers.iter().map(|layer| layer.size).sum());
-        progress(done, total);
-        for layer in &manifest.layers {
-            let file = File::open(blobs.path(&layer.digest))?;
-            unpack(BufReader::with_capacity(1 << 16, file), &mut tree, &mut left)
-                .map_err(Refusal::Layer)?;
-            done += layer.size;
-            progress(done, total);
-        }
+        let temporary = TempDir::new_in(blobs.cache.join("partial"))?;
+        let metadata = unpack_layers(blobs, manifest, &temporary.path().join("root"), progress)?;
+        let json = serde_json::to_vec(&metadata).map_err(io::Error::from)?;
+        fs::write(temporary.path().join("about.json"), json)?;
 
-        let owners = tree.finish()?;
-        let directories = make_removable(&root)?;
-        let about = About {
-            owners,
-            bytes: Limits::default().bytes - left.bytes,
-            directories,
-            fingerprint: Some(fingerprint(&root)?),
-        };
-        fs::write(
-            part.path().join("about.json"),
-            serde_json::to_vec(&about).map_err(io::Error::from)?,
-        )?;
-        fs::rename(part.path(), &unpacked.0)?;
-        // It is not where it was made, so there is nothing to remove.
-        let _ = part.keep();
+        fs::rename(temporary.path(), &unpacked.directory)?;
+        // The folder has moved, so there is nothing to remove on drop.
+        let _ = temporary.keep();
         Ok(unpacked)
     }
 
-    /// An archive of the cache may have dropped owners and files.
-    fn is_as_written(&self) -> bool {
-        let Ok(About { fingerprint: Some(written), .. }) = self.about() else { return false };
-        fingerprint(&self.root()).is_ok_and(|found| found == written)
+    /// Whether the tree still has its fingerprint. A cache that was restored from an archive may
+    /// have lost owners and files.
+    fn is_unchanged(&self) -> bool {
+        let Ok(About { fingerprint: Some(expected), .. }) = self.about() else { return false };
+        fingerprint(&self.root()).is_ok_and(|actual| actual == expected)
     }
 
-    /// All that are in the cache.
+    /// Returns all unpacked images of a cache.
     pub(super) fn all(cache: &Path) -> io::Result<Vec<Self>> {
-        fs::read_dir(cache.join("trees"))?.map(|tree| Ok(Self(tree?.path()))).collect()
+        let entries = fs::read_dir(cache.join("trees"))?;
+        entries.map(|entry| Ok(Self { directory: entry?.path() })).collect()
     }
 
-    /// Where its files are.
+    /// Returns the root of the image's files.
     pub(super) fn root(&self) -> PathBuf {
-        self.0.join("root")
+        self.directory.join("root")
     }
 
     pub(super) fn about(&self) -> io::Result<About> {
-        Ok(serde_json::from_slice(&fs::read(self.0.join("about.json"))?)?)
+        let json = fs::read(self.directory.join("about.json"))?;
+        Ok(serde_json::from_slice(&json)?)
     }
 
-    /// Whether it was made from the manifest with this digest.
+    /// Whether the image was unpacked from the manifest with this digest.
     pub(super) fn is_of(&self, manifest: &Digest) -> bool {
-        self.0
-            .file_name()
-            .and_then(|name| name.to_str())
-            .is_some_and(|name| name.starts_with(manifest.hex()))
+        let name = self.directory.file_name().and_then(|name| name.to_str());
+        name.is_some_and(|name| name.starts_with(manifest.hex()))
     }
 
-    /// Prevents removal until the lock is dropped.
+    /// Marks the image as in use, which prevents its removal until the lock is dropped.
     pub(super) fn hold(&self) -> io::Result<lock::Lock> {
-        lock::shared(&self.0.join("used"))
+        lock::shared(&self.directory.join("used"))
     }
 
-    /// Whether a process holds it.
+    /// Whether any process has marked the image as in use.
     pub(super) fn is_in_use(&self) -> io::Result<bool> {
-        Ok(lock::try_exclusive(&self.0.join("used"))?.is_none())
+        Ok(lock::try_exclusive(&self.directory.join("used"))?.is_none())
     }
 
-    /// Removes it. No other process may look for this image meanwhile.
+    /// Removes the image. The caller must ensure that no other process looks for it meanwhile.
     pub(super) fn remove(&self, cache: &Path) -> io::Result<()> {
-        // First out of the way, because half a tree must not be taken for a whole one.
-        let away = TempDir::new_in(cache.join("partial"))?.keep();
-        fs::rename(&self.0, &away)?;
-        // What belongs to users of another namespace is left to a run there.
-        let _ = remove_all(&away);
+        // The tree is moved away first, so that a partly removed one never passes for complete.
+        let trash = TempDir::new_in(cache.join("partial"))?.keep();
+        fs::rename(&self.directory, &trash)?;
+        // Files that belong to users of another user namespace are left to a run there.
+        let _ = remove_all(&trash);
         Ok(())
     }
 }
 
-/// A short name for who owns what in a tree that is unpacked here: the same owner is another user
-/// in another namespace.
-fn id_map() -> io::Result<String> {
-    let maps =
-        fs::read_to_string("/proc/self/uid_map")? + &fs::read_to_string("/proc/self/gid_map")?;
-    let words: Vec<&str> = maps.split_whitespace().collect();
-    Ok(Digest::of(format!("{} {}", geteuid(), words.join(" ")).as_bytes()).hex()[..16].to_owned())
+/// Creates the folder `root`, unpacks all layers into it, and returns the metadata of the result.
+fn unpack_layers(
+    blobs: &Blobs<'_>,
+    manifest: &Manifest,
+    root: &Path,
+    progress: impl Fn(u64, u64),
+) -> Result<About, Refusal> {
+    fs::create_dir(root)?;
+    let mut tree = Tree::new(root).map_err(Refusal::Layer)?;
+    let mut remaining = Limits::default();
+
+    let total: u64 = manifest.layers.iter().map(|layer| layer.size).sum();
+    let mut done = 0;
+    progress(done, total);
+    for layer in &manifest.layers {
+        let file = File::open(blobs.path(&layer.digest))?;
+        let reader = BufReader::with_capacity(BUFFER_SIZE, file);
+        unpack(reader, &mut tree, &mut remaining).map_err(Refusal::Layer)?;
+        done += layer.size;
+        progress(done, total);
+    }
+
+    let owners = tree.finish()?;
+    let directories = make_removable(root)?;
+    Ok(About {
+        owners,
+        bytes: Limits::default().bytes - remaining.bytes,
+        directories,
+        fingerprint: Some(fingerprint(root)?),
+    })
+}
+
+/// Returns a short hash of the current user and the id mappings of this user namespace. The same
+/// owner in an image is a different user in another namespace.
+fn id_map_key() -> io::Result<String> {
+    let uid_map = fs::read_to_string("/proc/self/uid_map")?;
+    let gid_map = fs::read_to_string("/proc/self/gid_map")?;
+    let maps = uid_map + &gid_map;
+    let numbers: Vec<&str> = maps.split_whitespace().collect();
+
+    let identity = format!("{} {}", geteuid(), numbers.join(" "));
+    let digest = Digest::of(identity.as_bytes());
+    Ok(digest.hex()[..ID_MAP_KEY_LENGTH].to_owned())
 }

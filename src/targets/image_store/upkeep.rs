@@ -1,4 +1,4 @@
-//! What is in the cache, and how it gets smaller. An image that is in use stays.
+//! Lists and removes the images in the cache. An image that is in use is never removed.
 
 use super::{Store, digest::Digest, lock, reference::Reference, store::Record, unpacked::Unpacked};
 use std::{
@@ -12,57 +12,55 @@ use std::{
 /// An image in the cache.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cached {
-    /// Its name in full: `docker.io/library/redis:7`.
+    /// The full name, such as `docker.io/library/redis:7`.
     pub reference: String,
-    /// What the registry gave for it: `sha256:…`.
+    /// The digest that the registry gave for the reference: `sha256:…`.
     pub digest: String,
-    /// What it takes, pulled and unpacked. Images that share layers take less together.
+    /// The size of the layers plus that of the unpacked files. Images that share layers take less
+    /// space together than the sum of their sizes.
     pub bytes: u64,
-    /// When it was last used.
+    /// When the image was last used.
     pub used: SystemTime,
 }
 
-/// What became of an image that was to be removed.
+/// The result of removing an image from the cache.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
-    /// It is gone.
+    /// The image was removed.
     Removed,
-    /// The cache had none of this name.
+    /// The cache has no image of this name.
     Absent,
-    /// A process uses it, so it stays.
+    /// A process uses the image, so it stays.
     InUse,
-    /// A process pulls images now, perhaps this one. Try again when it is done.
+    /// A process is pulling images, perhaps this one. Try again when it is done.
     Busy,
 }
 
-/// A name in the cache, and what it means.
-struct Entry {
+/// The record of an image name, with the file that holds it.
+struct CacheEntry {
     file: PathBuf,
     record: Record,
-    used: SystemTime,
+    last_used: SystemTime,
 }
 
 impl Store {
-    /// The images of the cache, the one used last first.
+    /// Returns the images of the cache, the most recently used first.
     ///
     /// # Errors
     /// The cache cannot be read.
     pub fn list(&self) -> io::Result<Vec<Cached>> {
         let trees = Unpacked::all(&self.directory)?;
-        let cached = |Entry { record, used, .. }: Entry| {
-            let layers = self
-                .manifest(&record.manifest)
-                .map_or(0, |manifest| manifest.layers.iter().map(|layer| layer.size).sum());
-            let unpacked: u64 =
-                trees.iter().filter(|tree| tree.is_of(&record.manifest)).map(unpacked_bytes).sum();
-            Cached {
+        let mut images = Vec::new();
+        for CacheEntry { record, last_used, .. } in self.entries()?.into_iter().rev() {
+            let bytes = self.image_bytes(&record, &trees);
+            images.push(Cached {
                 reference: record.reference,
                 digest: record.digest.to_string(),
-                bytes: layers + unpacked,
-                used,
-            }
-        };
-        Ok(self.entries()?.into_iter().rev().map(cached).collect())
+                bytes,
+                used: last_used,
+            });
+        }
+        Ok(images)
     }
 
     /// Removes the image of this name.
@@ -70,117 +68,142 @@ impl Store {
     /// # Errors
     /// The cache cannot be read or changed.
     pub fn remove(&self, reference: &str) -> io::Result<Removal> {
-        let Some(_alone) = lock::try_exclusive(&self.directory.join("lock"))? else {
+        let Some(_lock) = lock::try_exclusive(&self.lock_file())? else {
             return Ok(Removal::Busy);
         };
+
         let entries = self.entries()?;
-        let name = Reference::parse(reference)
-            .map_or_else(|_| reference.to_owned(), |reference| reference.to_string());
+        let name = match Reference::parse(reference) {
+            Ok(parsed) => parsed.to_string(),
+            Err(_) => reference.to_owned(),
+        };
         let Some(entry) = entries.iter().find(|entry| entry.record.reference == name) else {
             return Ok(Removal::Absent);
         };
-        let names =
+
+        // The files of an image stay as long as it has another name.
+        let name_count =
             entries.iter().filter(|other| other.record.manifest == entry.record.manifest).count();
-        if names == 1 && self.is_in_use(&entry.record)? {
+        if name_count == 1 && self.is_in_use(&entry.record)? {
             return Ok(Removal::InUse);
         }
+
         fs::remove_file(&entry.file)?;
-        self.remove_unnamed()?;
+        self.remove_unreferenced()?;
         Ok(Removal::Removed)
     }
 
-    /// Removes images until the cache takes at most `limit` bytes, those first that were not used
-    /// for longest. Gives their names.
+    /// Removes the least recently used images until the cache takes at most `limit` bytes. Returns
+    /// the names of the removed images.
     ///
-    /// Does nothing while a process pulls images.
+    /// Does nothing while a process is pulling images.
     ///
     /// # Errors
     /// The cache cannot be read or changed.
     pub fn shrink(&self, limit: u64) -> io::Result<Vec<String>> {
-        let mut removed = Vec::new();
-        let Some(_alone) = lock::try_exclusive(&self.directory.join("lock"))? else {
-            return Ok(removed);
+        let Some(_lock) = lock::try_exclusive(&self.lock_file())? else {
+            return Ok(Vec::new());
         };
-        self.remove_unnamed()?;
-        for Entry { file, record, .. } in self.entries()? {
-            if self.bytes()? <= limit {
+        self.remove_unreferenced()?;
+
+        let mut removed = Vec::new();
+        for CacheEntry { file, record, .. } in self.entries()? {
+            if self.total_bytes()? <= limit {
                 break;
             }
             if !self.is_in_use(&record)? {
                 fs::remove_file(file)?;
-                self.remove_unnamed()?;
+                self.remove_unreferenced()?;
                 removed.push(record.reference);
             }
         }
         Ok(removed)
     }
 
-    /// Everything that has a name, the one used last at the end.
-    fn entries(&self) -> io::Result<Vec<Entry>> {
+    /// Returns the records of all image names, the least recently used first.
+    fn entries(&self) -> io::Result<Vec<CacheEntry>> {
         let mut entries = Vec::new();
-        for file in files(&self.directory.join("references"))? {
-            // What cannot be read is replaced by the next pull.
+        for file in list_folder(&self.directory.join("references"))? {
+            // A record that cannot be parsed is skipped. The next pull replaces it.
             if let Ok(record) = serde_json::from_slice(&fs::read(file.path())?) {
-                entries.push(Entry {
-                    file: file.path(),
-                    record,
-                    used: file.metadata()?.modified()?,
-                });
+                let last_used = file.metadata()?.modified()?;
+                entries.push(CacheEntry { file: file.path(), record, last_used });
             }
         }
-        entries.sort_by(|one, other| {
-            (one.used, &one.record.reference).cmp(&(other.used, &other.record.reference))
-        });
+        entries.sort_by_key(|entry| (entry.last_used, entry.record.reference.clone()));
         Ok(entries)
     }
 
+    /// Whether a process uses any unpacked tree of the image.
     fn is_in_use(&self, record: &Record) -> io::Result<bool> {
-        let mut trees =
-            Unpacked::all(&self.directory)?.into_iter().filter(|tree| tree.is_of(&record.manifest));
-        trees.try_fold(false, |in_use, tree| Ok(in_use || tree.is_in_use()?))
+        for tree in Unpacked::all(&self.directory)? {
+            if tree.is_of(&record.manifest) && tree.is_in_use()? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
-    /// Removes trees and content that no name leads to any more.
-    fn remove_unnamed(&self) -> io::Result<()> {
+    /// Removes the blobs and trees that no image name refers to any more.
+    fn remove_unreferenced(&self) -> io::Result<()> {
         let entries = self.entries()?;
-        let mut named: BTreeSet<Digest> = BTreeSet::new();
-        for Entry { record, .. } in &entries {
-            if let Ok(manifest) = self.manifest(&record.manifest) {
-                named.extend(
-                    manifest.layers.into_iter().chain([manifest.config]).map(|blob| blob.digest),
-                );
-            }
-            named.insert(record.manifest.clone());
-        }
-        for blob in files(&self.directory.join("blobs"))? {
-            if !named.iter().any(|digest| blob.file_name() == digest.hex()) {
+
+        let referenced = self.referenced_blobs(&entries);
+        for blob in list_folder(&self.directory.join("blobs"))? {
+            if !referenced.iter().any(|digest| blob.file_name() == digest.hex()) {
                 fs::remove_file(blob.path())?;
             }
         }
+
         for tree in Unpacked::all(&self.directory)? {
-            if !entries.iter().any(|entry| tree.is_of(&entry.record.manifest))
-                && !tree.is_in_use()?
-            {
+            let is_referenced = entries.iter().any(|entry| tree.is_of(&entry.record.manifest));
+            if !is_referenced && !tree.is_in_use()? {
                 tree.remove(&self.directory)?;
             }
         }
         Ok(())
     }
 
-    fn bytes(&self) -> io::Result<u64> {
-        let blobs = files(&self.directory.join("blobs"))?
-            .iter()
-            .map(|blob| Ok(blob.metadata()?.len()))
-            .sum::<io::Result<u64>>()?;
-        Ok(blobs + Unpacked::all(&self.directory)?.iter().map(unpacked_bytes).sum::<u64>())
+    /// Returns the digests of the manifests, configurations and layers of these images.
+    fn referenced_blobs(&self, entries: &[CacheEntry]) -> BTreeSet<Digest> {
+        let mut digests = BTreeSet::new();
+        for CacheEntry { record, .. } in entries {
+            digests.insert(record.manifest.clone());
+            if let Ok(manifest) = self.manifest(&record.manifest) {
+                digests.insert(manifest.config.digest);
+                digests.extend(manifest.layers.into_iter().map(|layer| layer.digest));
+            }
+        }
+        digests
+    }
+
+    /// Returns the size of an image's layers, and of those `trees` that were unpacked from it.
+    fn image_bytes(&self, record: &Record, trees: &[Unpacked]) -> u64 {
+        let layer_bytes: u64 = match self.manifest(&record.manifest) {
+            Ok(manifest) => manifest.layers.iter().map(|layer| layer.size).sum(),
+            Err(_) => 0,
+        };
+        let tree_bytes: u64 =
+            trees.iter().filter(|tree| tree.is_of(&record.manifest)).map(unpacked_bytes).sum();
+        layer_bytes + tree_bytes
+    }
+
+    /// Returns the size of all blobs and trees in the cache.
+    fn total_bytes(&self) -> io::Result<u64> {
+        let mut blob_bytes = 0;
+        for blob in list_folder(&self.directory.join("blobs"))? {
+            blob_bytes += blob.metadata()?.len();
+        }
+        let tree_bytes: u64 = Unpacked::all(&self.directory)?.iter().map(unpacked_bytes).sum();
+        Ok(blob_bytes + tree_bytes)
     }
 }
 
 fn unpacked_bytes(tree: &Unpacked) -> u64 {
-    tree.about().map_or(0, |about| about.bytes)
+    tree.about().map_or(0, |metadata| metadata.bytes)
 }
 
-fn files(folder: &Path) -> io::Result<Vec<DirEntry>> {
+fn list_folder(folder: &Path) -> io::Result<Vec<DirEntry>> {
     fs::read_dir(folder)?.collect()
 }
 
@@ -239,7 +262,7 @@ mod tests {
         let names: Vec<_> = images.iter().map(|image| image.reference.clone()).collect();
         assert_eq!(store.remove(&names[0]).unwrap(), Removal::InUse);
         drop(images);
-        let blobs = || files(&folder.path().join("blobs")).unwrap().len();
+        let blobs = || list_folder(&folder.path().join("blobs")).unwrap().len();
         assert_eq!((store.remove(&names[0]).unwrap(), blobs()), (Removal::Removed, 4));
         assert_eq!((store.remove(&names[0]).unwrap(), blobs()), (Removal::Absent, 4));
         assert_eq!((store.remove(&names[1]).unwrap(), blobs()), (Removal::Removed, 0));

@@ -1,10 +1,13 @@
-//! How a scenario applies objects to its part of a cluster: what is left out and said, what comes
-//! first, and what belongs to others.
+//! Applies a scenario's manifests to the cluster.
+//!
+//! Objects get the scenario's own names and are applied in dependency order. Anything that the
+//! cluster cannot run or does not enforce is recorded in [`Applied`]. Objects that belong to other
+//! users of the cluster are never overwritten.
 
 use super::{
     cluster::GONE,
     error::{broken, refused},
-    images::built_image,
+    images::{ImageAvailability, built_image},
     kinds::Kind,
     names::RUN_LABEL,
     our_pod::pods_can_be_made,
@@ -27,271 +30,134 @@ use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-/// Who owns the fields that we apply.
-const MANAGER: &str = "redis-conformance";
+/// Our name in server-side apply, which owns the fields that we set.
+const FIELD_MANAGER: &str = "redis-conformance";
 
 impl Scenario {
-    /// Applies a set: what others live in first.
+    /// Applies the objects, and waits for the workloads that an operator creates from them.
     pub(super) async fn apply_all(&self, objects: &[Object]) -> Result<Applied, TargetError> {
-        self.fits(objects)?;
+        self.check_fits_existing_namespace(objects)?;
         let mut applied = Applied::default();
-        self.remember_events().await?;
-        for object in objects {
-            self.names.declare(
-                &object.json,
-                self.cluster.kinds.of(&object.json).is_none_or(|kind| kind.namespaced),
-            );
-        }
-        // A cluster has this namespace of itself; here it is one like the others.
-        if objects.iter().any(|object| object.namespace() == "default")
-            && self.namespace("default").is_none()
-        {
-            let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "default" } });
-            self.put(&Object::made(namespace, Place::default()), &BTreeSet::new(), &mut applied)
-                .await?;
-        }
-        // Tried before the set is there, whose own policies would stand in the way.
-        let (records, judged) =
-            join(self.not_enforced(objects), self.judge_images(objects, &mut applied)).await;
-        judged?;
+        self.remember_earlier_events().await?;
+
+        self.declare_names(objects);
+        self.create_default_namespace(objects, &mut applied).await?;
+
+        // Probe the cluster first, because the manifests' own policies would get in the way.
+        let (unenforced, images_checked) =
+            join(self.find_unenforced(objects), self.check_images(objects, &mut applied)).await;
+        images_checked?;
         super::compose::judge(objects, &mut applied)?;
-        records.into_iter().for_each(|record| applied.announce(record));
-        let absent = applied.without_program.iter().map(|without| without.image.clone()).collect();
-        // What others live in or name comes first; everything else may be in any order.
-        let rank = |object: &&Object| match object.kind() {
-            "Namespace" => 0,
-            "ResourceQuota" | "LimitRange" | "StorageClass" | "PersistentVolume"
-            | "PriorityClass" | "ClusterRole" | "Role" => 1,
-            "ServiceAccount" | "ConfigMap" | "Secret" => 2,
-            _ => 3,
-        };
-        let (mut ordered, made): (Vec<&Object>, Vec<_>) =
-            objects.iter().partition(|object| object.made_for().is_none());
-        ordered.sort_by_key(rank);
-        for object in ordered {
-            self.put(object, &absent, &mut applied).await?;
+        for assumption in unenforced {
+            applied.announce(assumption);
         }
-        for object in made.into_iter().filter(|object| Workload::of(object).is_some()) {
-            let poll = || async {
-                Ok::<_, TargetError>(
-                    self.get(&object.key())
-                        .await?
-                        .map_or(Look::NotYet("it is missing".into()), Look::Ready),
-                )
-            };
-            Until::within(GONE)
-                .on(self.changes())
-                .met(format!("the operator to make {}", object.key()), poll)
-                .await?;
-        }
-        let mut seen = BTreeSet::new();
-        applied.remarks.retain(|remark| seen.insert(remark.clone()));
+
+        self.apply_in_order(objects, &mut applied).await?;
+        self.wait_for_operator_workloads(objects).await?;
+
+        let mut unique_remarks = BTreeSet::new();
+        applied.remarks.retain(|remark| unique_remarks.insert(remark.clone()));
         Ok(applied)
     }
 
-    /// What the API server takes and nobody carries out.
-    async fn not_enforced(&self, objects: &[Object]) -> Vec<Assumption> {
-        let records = objects.iter().map(|object| async move {
-            let tried = match (object.group(), object.kind()) {
-                ("networking.k8s.io", "NetworkPolicy") => self.cluster.policies().await,
-                ("policy", "PodDisruptionBudget") => self.cluster.budgets().await,
-                _ => return None,
+    /// With `--namespace`, fails if the objects do not all fit into that one namespace.
+    fn check_fits_existing_namespace(&self, objects: &[Object]) -> Result<(), Unsupported> {
+        let Some(existing_namespace) = &self.cluster.given.lent else { return Ok(()) };
+
+        for object in objects {
+            let problem = if !self.is_namespaced(object) && object.kind() != "Namespace" {
+                "is in no namespace"
+            } else if exists_in_every_namespace(object) {
+                "exists in every namespace"
+            } else {
+                continue;
             };
-            remark(tried).map(|remark| ignored(object, remark))
-        });
-        join_all(records).await.into_iter().flatten().collect()
+            let field = format!("{} at {}, which {problem}", object.key(), object.place);
+            return Err(unsupported_in_namespace(field, existing_namespace));
+        }
+
+        let mut namespaces = self.held().namespaces.clone();
+        for object in objects {
+            let namespace =
+                if object.kind() == "Namespace" { object.name() } else { object.namespace() };
+            if !namespace.is_empty() {
+                namespaces.insert(namespace.to_owned());
+            }
+        }
+        if namespaces.len() > 1 {
+            let names = namespaces.into_iter().collect::<Vec<_>>().join(", ");
+            let field = format!("namespaces {names}");
+            return Err(unsupported_in_namespace(field, existing_namespace));
+        }
+        Ok(())
     }
 
-    async fn put(
+    /// Whether the object lives in a namespace. An unknown kind is assumed to.
+    fn is_namespaced(&self, object: &Object) -> bool {
+        self.cluster.kinds.of(&object.json).is_none_or(|kind| kind.namespaced)
+    }
+
+    /// With `--namespace`, notes the events that exist before the first apply, so that they can be
+    /// ignored. Events outlive the objects that they are about.
+    async fn remember_earlier_events(&self) -> Result<(), TargetError> {
+        let Some(namespace) = &self.cluster.given.lent else { return Ok(()) };
+        let has_applied_before = !self.held().namespaces.is_empty();
+        if has_applied_before {
+            return Ok(());
+        }
+
+        let events = self.watches.list(self.cluster.kind("Event")?, namespace).await?;
+        let uids = events.iter().map(|event| json::text(event, "/metadata/uid").to_owned());
+        self.held().events_before.extend(uids);
+        Ok(())
+    }
+
+    /// Registers the objects' namespaces and cluster-scoped names, so that references to them are
+    /// renamed too.
+    fn declare_names(&self, objects: &[Object]) {
+        for object in objects {
+            self.names.declare(&object.json, self.is_namespaced(object));
+        }
+    }
+
+    /// Manifests may rely on the namespace `default`, which every cluster has. The scenario needs
+    /// its own copy of it, like of any other namespace.
+    async fn create_default_namespace(
         &self,
-        object: &Object,
-        absent: &BTreeSet<String>,
+        objects: &[Object],
         applied: &mut Applied,
     ) -> Result<(), TargetError> {
-        let key = object.key();
-        let Some(kind) = self.cluster.kinds.of(&object.json) else {
-            let version = object.api_version();
-            if self.cluster.kinds.has_group(version) {
-                let reason =
-                    format!("no matches for kind \"{}\" in version \"{version}\"", key.kind);
-                return Err(TargetError::Refused {
-                    key,
-                    place: object.place_of("/apiVersion"),
-                    reason,
-                });
-            }
-            applied.announce(ignored(
-                object,
-                format!("this cluster does not know {version}, so that it is left out"),
-            ));
-            return Ok(());
-        };
-        let mut outgoing = self.names.outgoing(object.json.clone(), kind.namespaced);
-        if let Some(workload) = Workload::of(object) {
-            if self.cluster.given.nodes.is_some() {
-                use_imported_images(&mut outgoing.object, &workload);
-                applied
-                    .assumed
-                    .extend(self.cluster.programs.replace_commands(object, &mut outgoing.object));
-            }
-            name_built_images(&mut outgoing.object, &workload, &self.cluster.programs);
-            leave_out(&mut outgoing.object, &workload, absent);
-        }
-        applied.remove_missing_exporters(object, &mut outgoing.object);
-        let own =
-            |at: &String| format!("{at}: the namespace in it is written as this scenario's own");
-        applied.remarks.extend(outgoing.rewritten.iter().map(own));
-        let name = outgoing.object["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-        let namespace =
-            outgoing.object["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
-        if let Some(refusal) = misnamed(object) {
-            return Err(refusal);
-        }
-        if key.kind == "Namespace" && self.cluster.given.lent.is_some() {
-            self.held().namespaces.insert(key.name.clone());
-            let left = "it is not made, nor its labels: the run has namespace";
-            // One that stands in no file was never to be made as it is written.
-            if !object.place.file.as_os_str().is_empty() {
-                applied.announce(ignored(object, format!("{left} {name}")));
-            }
+        let is_used = objects.iter().any(|object| object.namespace() == "default");
+        if !is_used || self.namespace("default").is_some() {
             return Ok(());
         }
-        if key.kind == "Namespace" {
-            self.is_ours_or_new(object, kind, "", &name).await?;
-            self.held().namespaces.insert(key.name.clone());
-        } else if kind.namespaced {
-            self.is_ours_or_new(object, kind, &namespace, &name).await?;
-        } else {
-            self.share(object, kind, &name).await?;
-        }
-        let parameters = PatchParams::apply(MANAGER).force();
-        let done =
-            kind.api(&namespace).patch(&name, &parameters, &Patch::Apply(&outgoing.object)).await;
-        let done = done.map_err(refused(&key, &object.place, &self.names))?;
-        self.watches.seen(kind, &namespace, done.metadata.resource_version.as_deref()).await?;
-        if key.kind == "Namespace" { pods_can_be_made(&self.cluster, &name).await } else { Ok(()) }
+
+        let manifest =
+            json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "default" } });
+        let namespace = Object::made(manifest, Place::default());
+        self.apply_object(&namespace, &BTreeSet::new(), applied).await
     }
 
-    /// Several scenarios may have an object that is in no namespace, if its kind keeps its name: it
-    /// goes with the last of them.
-    async fn share(&self, object: &Object, kind: &Kind, name: &str) -> Result<(), TargetError> {
-        let users = self.cluster.users(object.kind(), name);
-        let mut users = users.lock().await;
-        self.is_ours_or_new(object, kind, "", name).await?;
-        if self.held().objects.insert((object.kind().to_owned(), name.to_owned())) {
-            *users += 1;
-        }
-        Ok(())
+    /// Returns an assumption for each object that the API server accepts but that the cluster may
+    /// not enforce.
+    async fn find_unenforced(&self, objects: &[Object]) -> Vec<Assumption> {
+        let checks = objects.iter().map(|object| self.assumption_if_unenforced(object));
+        join_all(checks).await.into_iter().flatten().collect()
     }
 
-    /// Where others may have an object of that name, it is not touched: in a namespace that was
-    /// lent, and in none.
-    async fn is_ours_or_new(
-        &self,
-        object: &Object,
-        kind: &Kind,
-        namespace: &str,
-        name: &str,
-    ) -> Result<(), TargetError> {
-        if kind.namespaced && self.cluster.given.lent.is_none() {
-            return Ok(());
-        }
-        let there = match kind.api(namespace).get_opt(name).await {
-            // If the user may not even read it, the server reports the missing right.
-            Err(kube::Error::Api(status)) if status.is_forbidden() => return Ok(()),
-            there => {
-                there.map_err(|error| broken(format!("looking for {}", object.key()), error))?
-            }
+    async fn assumption_if_unenforced(&self, object: &Object) -> Option<Assumption> {
+        let enforcement = match (object.group(), object.kind()) {
+            ("networking.k8s.io", "NetworkPolicy") => self.cluster.policies().await,
+            ("policy", "PodDisruptionBudget") => self.cluster.budgets().await,
+            _ => return None,
         };
-        let Some(there) = there.map(|there| kind.json(&there)) else { return Ok(()) };
-        let label = there["metadata"]["labels"][RUN_LABEL].as_str();
-        let why = match (label, &self.cluster.given.lent) {
-            _ if self.names.is_ours(&there) => return Ok(()),
-            (Some(run), None) if run == self.cluster.run => {
-                return self.stays(object, kind, name).await;
-            }
-            (Some(run), Some(lent)) if run == self.cluster.run => {
-                format!("an earlier scenario has left one in namespace {lent}")
-            }
-            (_, Some(lent)) => format!(
-                "namespace {lent} already has one; name an empty namespace with --namespace"
-            ),
-            (Some(run), None) => format!("the cluster has {name} already, of run {run}"),
-            (None, None) => format!("the cluster has {name} already"),
-        };
-        Err(broken(format!("applying {} ({})", object.key(), object.place), anyhow::anyhow!(why)))
+        let reason = remark(enforcement)?;
+        Some(ignored_object(object, reason))
     }
 
-    /// Waits while another scenario's object is going: what were applied to it would go as well.
-    async fn stays(&self, object: &Object, kind: &Kind, name: &str) -> Result<(), TargetError> {
-        Until::within(GONE)
-            .on(self.changes())
-            .met(format!("{} of an earlier scenario to be gone", object.key()), || async {
-                let there = self.watches.get(kind, "", name).await?;
-                let is_going =
-                    there.is_some_and(|there| !there["metadata"]["deletionTimestamp"].is_null());
-                Ok(if is_going { Look::NotYet("it is going".into()) } else { Look::Ready(()) })
-            })
-            .await
-    }
-
-    /// Events live on after what they are about: in a namespace that was lent those are left out
-    /// that were there before.
-    async fn remember_events(&self) -> Result<(), TargetError> {
-        let Some(namespace) =
-            self.cluster.given.lent.as_ref().filter(|_| self.held().namespaces.is_empty())
-        else {
-            return Ok(());
-        };
-        let events = self.watches.list(self.cluster.kind("Event")?, namespace).await?;
-        self.held()
-            .events_before
-            .extend(events.iter().map(|event| json::text(event, "/metadata/uid").to_owned()));
-        Ok(())
-    }
-
-    /// Whether what the manifests speak of has room in the one namespace that was lent.
-    fn fits(&self, objects: &[Object]) -> Result<(), Unsupported> {
-        let Some(lent) = &self.cluster.given.lent else { return Ok(()) };
-        let reason =
-            || format!("the run has namespace {lent} alone; without --namespace it makes its own");
-        for object in objects {
-            let of_the_cluster =
-                self.cluster.kinds.of(&object.json).is_some_and(|kind| !kind.namespaced)
-                    && object.kind() != "Namespace";
-            let of_each = matches!(
-                (object.kind(), object.name()),
-                ("ServiceAccount", "default") | ("ConfigMap", "kube-root-ca.crt")
-            );
-            let why =
-                if of_the_cluster { "is in no namespace" } else { "exists in every namespace" };
-            if of_the_cluster || of_each {
-                let field = format!("{} at {}, which {why}", object.key(), object.place);
-                return Err(Unsupported { capability: Capability::Field(field), reason: reason() });
-            }
-        }
-        let mut namespaces = self.held().namespaces.clone();
-        let own = |object: &Object| {
-            if object.kind() == "Namespace" {
-                object.name().to_owned()
-            } else {
-                object.namespace().to_owned()
-            }
-        };
-        namespaces.extend(objects.iter().map(own).filter(|name| !name.is_empty()));
-        if namespaces.len() < 2 {
-            return Ok(());
-        }
-        let all = namespaces.into_iter().collect::<Vec<_>>().join(", ");
-        Err(Unsupported {
-            capability: Capability::Field(format!("namespaces {all}")),
-            reason: reason(),
-        })
-    }
-
-    /// Containers that cannot run since the cluster has no such image, and those that run a fixture
-    /// of ours.
-    async fn judge_images(
+    /// Records which containers cannot run because the cluster lacks their image, and which run one
+    /// of our fixtures.
+    async fn check_images(
         &self,
         objects: &[Object],
         applied: &mut Applied,
@@ -301,107 +167,381 @@ impl Scenario {
             .filter_map(Workload::of)
             .flat_map(|workload| workload.containers())
             .collect();
-        let judged = try_join_all(containers.iter().map(|container| async move {
-            let image = container.json["image"].as_str().unwrap_or_default();
-            let policy = container.json["imagePullPolicy"].as_str().unwrap_or_default();
-            let there = self.cluster.has_image(image, policy).await?;
-            Ok::<_, TargetError>((container, image, there))
-        }))
-        .await?;
-        for (container, image, there) in judged {
-            let owner = container.workload.object.key();
-            match there {
-                Ok(fixture) => {
-                    applied.fixtures.extend(
-                        fixture.map(|program| Fixture { owner, program: program.to_owned() }),
-                    );
-                    self.cluster.record_origin(image, fixture.is_some(), applied);
-                }
-                Err(reason) if Programs::is_redis(image) => {
-                    return Err(Unsupported {
-                        capability: Capability::Program(image.into()),
-                        reason,
-                    }
-                    .into());
-                }
-                Err(reason) => {
-                    let (container, image) = (container.name().to_owned(), image.to_owned());
-                    applied.without_program.push(WithoutProgram {
-                        owner,
-                        container,
-                        image,
-                        reason: Some(reason),
-                    });
-                }
-            }
+
+        let mut checks = Vec::new();
+        for container in &containers {
+            let image = json::text(container.json, "/image");
+            let policy = json::text(container.json, "/imagePullPolicy");
+            checks.push(self.cluster.has_image(image, policy));
+        }
+        let availabilities = try_join_all(checks).await?;
+
+        for (container, availability) in containers.iter().zip(availabilities) {
+            self.record_container_image(container, availability, applied)?;
         }
         applied.without_program.sort();
         applied.without_program.dedup();
         Ok(())
     }
+
+    /// Records whether a container's image is available. A missing Redis image is an error.
+    fn record_container_image(
+        &self,
+        container: &Container<'_>,
+        availability: ImageAvailability,
+        applied: &mut Applied,
+    ) -> Result<(), Unsupported> {
+        let image = json::text(container.json, "/image");
+        let owner = container.workload.object.key();
+
+        match availability {
+            Ok(fixture) => {
+                if let Some(program) = fixture {
+                    applied.fixtures.push(Fixture { owner, program: program.to_owned() });
+                }
+                self.cluster.record_origin(image, fixture.is_some(), applied);
+            }
+            Err(reason) if Programs::is_redis(image) => {
+                return Err(Unsupported { capability: Capability::Program(image.into()), reason });
+            }
+            Err(reason) => applied.without_program.push(WithoutProgram {
+                owner,
+                container: container.name().to_owned(),
+                image: image.to_owned(),
+                reason: Some(reason),
+            }),
+        }
+        Ok(())
+    }
+
+    /// Applies all objects except those that an operator will create.
+    async fn apply_in_order(
+        &self,
+        objects: &[Object],
+        applied: &mut Applied,
+    ) -> Result<(), TargetError> {
+        let missing_images: BTreeSet<String> =
+            applied.without_program.iter().map(|container| container.image.clone()).collect();
+        let mut ordered: Vec<&Object> =
+            objects.iter().filter(|object| object.made_for().is_none()).collect();
+        ordered.sort_by_key(|object| apply_rank(object.kind()));
+
+        for object in ordered {
+            self.apply_object(object, &missing_images, applied).await?;
+        }
+        Ok(())
+    }
+
+    async fn wait_for_operator_workloads(&self, objects: &[Object]) -> Result<(), TargetError> {
+        for object in objects {
+            if object.made_for().is_some() && Workload::of(object).is_some() {
+                let condition = format!("the operator to make {}", object.key());
+                Until::within(GONE)
+                    .on(self.changes())
+                    .met(condition, || self.poll_object_exists(object))
+                    .await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn poll_object_exists(&self, object: &Object) -> Result<Look<()>, TargetError> {
+        if self.get(&object.key()).await?.is_some() {
+            Ok(Look::Ready(()))
+        } else {
+            Ok(Look::NotYet("it is missing".into()))
+        }
+    }
+
+    /// Applies one object with server-side apply, and waits until our watches have seen it.
+    async fn apply_object(
+        &self,
+        object: &Object,
+        missing_images: &BTreeSet<String>,
+        applied: &mut Applied,
+    ) -> Result<(), TargetError> {
+        let Some(kind) = self.cluster.kinds.of(&object.json) else {
+            return self.skip_or_refuse_unknown_kind(object, applied);
+        };
+
+        let manifest = self.manifest_for_cluster(object, kind, missing_images, applied);
+        let name = json::text(&manifest, "/metadata/name");
+        let namespace = json::text(&manifest, "/metadata/namespace");
+        if let Some(error) = invalid_name_error(object) {
+            return Err(error);
+        }
+
+        let key = object.key();
+        let is_namespace = key.kind == "Namespace";
+        if is_namespace && self.cluster.given.lent.is_some() {
+            self.substitute_existing_namespace(object, name, applied);
+            return Ok(());
+        }
+
+        if is_namespace {
+            self.check_ours_or_new(object, kind, "", name).await?;
+            self.held().namespaces.insert(key.name.clone());
+        } else if kind.namespaced {
+            self.check_ours_or_new(object, kind, namespace, name).await?;
+        } else {
+            self.share_cluster_object(object, kind, name).await?;
+        }
+
+        let parameters = PatchParams::apply(FIELD_MANAGER).force();
+        let response = kind.api(namespace).patch(name, &parameters, &Patch::Apply(&manifest)).await;
+        let stored = response.map_err(refused(&key, &object.place, &self.names))?;
+        self.watches.seen(kind, namespace, stored.metadata.resource_version.as_deref()).await?;
+
+        if is_namespace {
+            pods_can_be_made(&self.cluster, name).await?;
+        }
+        Ok(())
+    }
+
+    /// Handles an object whose kind the cluster does not serve in that version. The object is
+    /// refused if the cluster knows its API group, and skipped otherwise.
+    fn skip_or_refuse_unknown_kind(
+        &self,
+        object: &Object,
+        applied: &mut Applied,
+    ) -> Result<(), TargetError> {
+        let version = object.api_version();
+        if self.cluster.kinds.has_group(version) {
+            let key = object.key();
+            let reason = format!("no matches for kind \"{}\" in version \"{version}\"", key.kind);
+            let place = object.place_of("/apiVersion");
+            return Err(TargetError::Refused { key, place, reason });
+        }
+
+        let reason = format!("this cluster does not know {version}, so that it is left out");
+        applied.announce(ignored_object(object, reason));
+        Ok(())
+    }
+
+    /// Returns the JSON to send to the cluster: the object under this scenario's names, adapted to
+    /// the images that are available.
+    fn manifest_for_cluster(
+        &self,
+        object: &Object,
+        kind: &Kind,
+        missing_images: &BTreeSet<String>,
+        applied: &mut Applied,
+    ) -> Value {
+        let outgoing = self.names.outgoing(object.json.clone(), kind.namespaced);
+        let mut manifest = outgoing.object;
+
+        if let Some(workload) = Workload::of(object) {
+            let programs = &self.cluster.programs;
+            if self.cluster.given.nodes.is_some() {
+                use_imported_images(&mut manifest, &workload);
+                applied.assumed.extend(programs.replace_commands(object, &mut manifest));
+            }
+            name_built_images(&mut manifest, &workload, programs);
+            disable_missing_images(&mut manifest, &workload, missing_images);
+        }
+        applied.remove_missing_exporters(object, &mut manifest);
+
+        for field in &outgoing.rewritten {
+            let note = format!("{field}: the namespace in it is written as this scenario's own");
+            applied.remarks.push(note);
+        }
+        manifest
+    }
+
+    /// With `--namespace`, uses that namespace instead of creating the one in the manifests.
+    fn substitute_existing_namespace(
+        &self,
+        namespace: &Object,
+        existing_name: &str,
+        applied: &mut Applied,
+    ) {
+        self.held().namespaces.insert(namespace.key().name);
+
+        // A Namespace without a file is one that we added, so the user need not hear about it.
+        let is_from_file = !namespace.place.file.as_os_str().is_empty();
+        if is_from_file {
+            let reason =
+                format!("it is not made, nor its labels: the run has namespace {existing_name}");
+            applied.announce(ignored_object(namespace, reason));
+        }
+    }
+
+    /// Counts this scenario as a user of a cluster-scoped object.
+    ///
+    /// Some kinds are not renamed, so several scenarios may use the same object. The last of them
+    /// deletes it.
+    async fn share_cluster_object(
+        &self,
+        object: &Object,
+        kind: &Kind,
+        name: &str,
+    ) -> Result<(), TargetError> {
+        let user_count = self.cluster.users(object.kind(), name);
+        let mut user_count = user_count.lock().await;
+        self.check_ours_or_new(object, kind, "", name).await?;
+
+        let is_new_user = self.held().objects.insert((object.kind().to_owned(), name.to_owned()));
+        if is_new_user {
+            *user_count += 1;
+        }
+        Ok(())
+    }
+
+    /// Fails if the cluster has an object of this name that this scenario must not overwrite. That
+    /// can only happen with cluster-scoped objects, or with `--namespace`.
+    async fn check_ours_or_new(
+        &self,
+        object: &Object,
+        kind: &Kind,
+        namespace: &str,
+        name: &str,
+    ) -> Result<(), TargetError> {
+        if kind.namespaced && self.cluster.given.lent.is_none() {
+            return Ok(());
+        }
+
+        let live = match kind.api(namespace).get_opt(name).await {
+            Ok(Some(live)) => kind.json(&live),
+            Ok(None) => return Ok(()),
+            // If the user may not even read it, the apply will report the missing permission.
+            Err(kube::Error::Api(status)) if status.is_forbidden() => return Ok(()),
+            Err(error) => return Err(broken(format!("looking for {}", object.key()), error)),
+        };
+        if self.names.is_ours(&live) {
+            return Ok(());
+        }
+
+        let owning_run = live["metadata"]["labels"][RUN_LABEL].as_str();
+        let conflict = match (owning_run, &self.cluster.given.lent) {
+            // Another scenario of this run shares the object.
+            (Some(run), None) if run == self.cluster.run => {
+                return self.wait_while_terminating(object, kind, name).await;
+            }
+            (Some(run), Some(existing_namespace)) if run == self.cluster.run => {
+                format!("an earlier scenario has left one in namespace {existing_namespace}")
+            }
+            (_, Some(existing_namespace)) => format!(
+                "namespace {existing_namespace} already has one; name an empty namespace with \
+                 --namespace"
+            ),
+            (Some(run), None) => format!("the cluster has {name} already, of run {run}"),
+            (None, None) => format!("the cluster has {name} already"),
+        };
+        let doing = format!("applying {} ({})", object.key(), object.place);
+        Err(broken(doing, anyhow::anyhow!(conflict)))
+    }
+
+    /// Waits while another scenario's cluster-scoped object is being deleted. Anything applied to
+    /// it in that time would be deleted with it.
+    async fn wait_while_terminating(
+        &self,
+        object: &Object,
+        kind: &Kind,
+        name: &str,
+    ) -> Result<(), TargetError> {
+        Until::within(GONE)
+            .on(self.changes())
+            .met(format!("{} of an earlier scenario to be gone", object.key()), || async {
+                let live = self.watches.get(kind, "", name).await?;
+                if live.is_some_and(|live| !live["metadata"]["deletionTimestamp"].is_null()) {
+                    return Ok(Look::NotYet("it is going".into()));
+                }
+                Ok(Look::Ready(()))
+            })
+            .await
+    }
 }
 
-fn ignored(object: &Object, why: impl std::fmt::Display) -> Assumption {
+/// Returns a kind's position in the apply order. Objects that others live in or refer to come
+/// first.
+fn apply_rank(kind: &str) -> u8 {
+    match kind {
+        "Namespace" => 0,
+        "ResourceQuota" | "LimitRange" | "StorageClass" | "PersistentVolume" | "PriorityClass"
+        | "ClusterRole" | "Role" => 1,
+        "ServiceAccount" | "ConfigMap" | "Secret" => 2,
+        _ => 3,
+    }
+}
+
+/// Whether Kubernetes itself creates this object in every namespace.
+fn exists_in_every_namespace(object: &Object) -> bool {
+    matches!(
+        (object.kind(), object.name()),
+        ("ServiceAccount", "default") | ("ConfigMap", "kube-root-ca.crt")
+    )
+}
+
+fn unsupported_in_namespace(field: String, namespace: &str) -> Unsupported {
+    let reason =
+        format!("the run has namespace {namespace} alone; without --namespace it makes its own");
+    Unsupported { capability: Capability::Field(field), reason }
+}
+
+/// Returns the assumption that records an object as having no effect on this cluster.
+fn ignored_object(object: &Object, reason: impl std::fmt::Display) -> Assumption {
     Assumption::harmless(
         assumption::Kind::Ignored,
         object.subject(),
-        format!("{} at {}: {why}", object.key(), object.place),
+        format!("{} at {}: {reason}", object.key(), object.place),
     )
 }
 
 /// Gives the images that Compose has built the names that they have in Docker.
-fn name_built_images(outgoing: &mut Value, workload: &Workload<'_>, programs: &Programs) {
+fn name_built_images(manifest: &mut Value, workload: &Workload<'_>, programs: &Programs) {
     for container in workload.containers() {
         if let Some(built) = built_image(json::text(container.json, "/image"), programs)
-            && let Some(container) = outgoing.pointer_mut(&container.pointer)
+            && let Some(container) = manifest.pointer_mut(&container.pointer)
         {
             container["image"] = built.name().into();
         }
     }
 }
 
-/// With `Always`, the default for `latest` and for no tag, the kubelet would ask a registry in
-/// place of the image that the run imported.
-fn use_imported_images(outgoing: &mut Value, workload: &Workload<'_>) {
+/// Makes the kubelet use the images that the run imported. With the pull policy `Always`, the
+/// default for `latest` and for no tag, it would ask a registry instead.
+fn use_imported_images(manifest: &mut Value, workload: &Workload<'_>) {
     for container in workload.containers() {
         // The API server must still see a misspelt policy.
         let may_pull = matches!(json::text(container.json, "/imagePullPolicy"), "" | "Always");
-        if may_pull && let Some(container) = outgoing.pointer_mut(&container.pointer) {
+        if may_pull && let Some(container) = manifest.pointer_mut(&container.pointer) {
             container["imagePullPolicy"] = "IfNotPresent".into();
         }
     }
 }
 
-/// Does not start what the cluster has no image of: pods of which nothing could run are not asked
-/// for, and of the others a kubelet does not try to pull repeatedly, during which it does little
-/// else.
-fn leave_out(outgoing: &mut Value, workload: &Workload<'_>, absent: &BTreeSet<String>) {
-    let is_absent = |container: &Container<'_>| {
-        absent.contains(container.json["image"].as_str().unwrap_or_default())
-    };
-    let (out, left): (Vec<_>, Vec<_>) = workload.containers().partition(is_absent);
-    if left.iter().all(|container| container.init)
-        && matches!(workload.object.kind(), "Deployment" | "StatefulSet" | "ReplicaSet")
-    {
-        outgoing["spec"]["replicas"] = 0.into();
+/// Keeps the cluster from trying to start containers whose image it lacks.
+fn disable_missing_images(
+    manifest: &mut Value,
+    workload: &Workload<'_>,
+    missing_images: &BTreeSet<String>,
+) {
+    let (without_image, with_image): (Vec<_>, Vec<_>) = workload
+        .containers()
+        .partition(|container| missing_images.contains(json::text(container.json, "/image")));
+
+    let no_main_container_can_run = with_image.iter().all(|container| container.init);
+    let is_scalable = matches!(workload.object.kind(), "Deployment" | "StatefulSet" | "ReplicaSet");
+    if no_main_container_can_run && is_scalable {
+        manifest["spec"]["replicas"] = 0.into();
     }
-    for container in out {
-        if let Some(container) = outgoing.pointer_mut(&container.pointer) {
+
+    // A kubelet that retries a pull does little else in the meantime.
+    for container in without_image {
+        if let Some(container) = manifest.pointer_mut(&container.pointer) {
             container["imagePullPolicy"] = "Never".into();
         }
     }
 }
 
-/// What an API server would say of a name that cannot stand in a URL (RFC 3986, `pchar`), so that
-/// none can be asked.
-fn misnamed(object: &Object) -> Option<TargetError> {
-    if object
-        .name()
-        .bytes()
-        .all(|byte| byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@".contains(&byte))
-    {
+/// Returns the error that the API server would give for a name that is not valid in a URL path (RFC
+/// 3986, `pchar`). Such a request cannot be sent at all.
+fn invalid_name_error(object: &Object) -> Option<TargetError> {
+    let is_pchar = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~!$&'()*+,;=:@".contains(&byte);
+    if object.name().bytes().all(is_pchar) {
         return None;
     }
+
     let refusal =
         object.refusals().into_iter().find(|refusal| refusal.pointer == "/metadata/name")?;
     Some(TargetError::Refused { key: object.key(), place: refusal.place, reason: refusal.reason })

@@ -1,5 +1,7 @@
-//! The pod in which clients run: on the cluster like any application, so that they see its DNS, its
-//! Services and its policies.
+//! Starts the pod in which a scenario's clients run.
+//!
+//! Clients run on the cluster like any application, so that its DNS, Services and network policies
+//! apply to them.
 
 use super::{
     error::broken,
@@ -18,8 +20,8 @@ use crate::{
 use serde_json::{Value, json};
 use std::time::{Duration, SystemTime};
 
-/// A pod is scheduled and started, and perhaps its image pulled.
-const LIMIT: Duration = Duration::from_secs(120);
+/// Long enough to schedule a pod, pull its image and start it.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Scenario {
     /// Starts a client pod unless it exists, and waits until it is ready.
@@ -34,73 +36,85 @@ impl Scenario {
             namespace: namespace.into(),
             name: container.pod.clone(),
         };
-        let place = self
+        let namespace_on_cluster = self
             .namespace(namespace)
             .ok_or_else(|| TargetError::Missing(format!("namespace {namespace}")))?;
+
         if self.get(&key).await?.is_none() {
-            OurPod::make(
-                &self.cluster,
-                &place,
-                self.names.outgoing(self.pod(container, labels), true).object,
-            )
-            .await?;
+            let manifest = self.client_pod_manifest(container, labels);
+            let renamed = self.names.outgoing(manifest, true).object;
+            OurPod::make(&self.cluster, &namespace_on_cluster, renamed).await?;
         }
-        Until::within(LIMIT)
+
+        Until::within(START_TIMEOUT)
             .on(self.changes())
-            .met::<_, TargetError, _>("the client pod to be ready", || async {
-                let Some(pod) = self.get(&key).await? else {
-                    return Ok(Look::NotYet("no pod".into()));
-                };
-                if let Some(reason) = without_image(&pod) {
-                    let image = &self.cluster.given.client_image;
-                    return Err(broken(
-                        "starting the client pod",
-                        anyhow::anyhow!(
-                            "the cluster cannot have image {image}: {reason}; `redis-conformance \
-                             image` makes it, --client-image names another"
-                        ),
-                    ));
-                }
-                if let Some(obstacle) = permanent_obstacle(&pod, &container.container, RESTARTS) {
-                    return Err(broken("starting the client pod", anyhow::anyhow!(obstacle.words)));
-                }
-                let state = ContainerStatus::only(&pod).state;
-                Ok(if json::holds(&pod, "Ready") {
-                    Look::Ready(())
-                } else {
-                    Look::NotYet(format!("{} {state}", unscheduled(&pod)))
-                })
-            })
+            .met("the client pod to be ready", || self.poll_client_ready(&key, container))
             .await
     }
 
-    /// Waits until client pods run again whose nodes were without power: until their kubelets
-    /// speak, the cluster takes them for ready.
+    /// Checks once whether the client pod is ready. Fails if it never will be.
+    async fn poll_client_ready(
+        &self,
+        key: &ObjectKey,
+        container: &ContainerRef,
+    ) -> Result<Look<()>, TargetError> {
+        let Some(pod) = self.get(key).await? else {
+            return Ok(Look::NotYet("no pod".into()));
+        };
+
+        if let Some(reason) = without_image(&pod) {
+            let image = &self.cluster.given.client_image;
+            let error = anyhow::anyhow!(
+                "the cluster cannot have image {image}: {reason}; `redis-conformance image` makes \
+                 it, --client-image names another"
+            );
+            return Err(broken("starting the client pod", error));
+        }
+        if let Some(obstacle) = permanent_obstacle(&pod, &container.container, RESTARTS) {
+            return Err(broken("starting the client pod", anyhow::anyhow!(obstacle.words)));
+        }
+
+        if json::holds(&pod, "Ready") {
+            return Ok(Look::Ready(()));
+        }
+        let state = ContainerStatus::only(&pod).state;
+        Ok(Look::NotYet(format!("{} {state}", unscheduled(&pod))))
+    }
+
+    /// Waits until every client pod has restarted since its node lost power.
+    ///
+    /// The Ready condition is of no use here: it stays true until the kubelet reports again.
     pub(super) async fn clients_run_again(&self, since: SystemTime) -> Result<(), TargetError> {
-        Until::within(LIMIT)
+        Until::within(START_TIMEOUT)
             .on(self.changes())
-            .met("the client pods to run again", || async {
-                let pods = self.list("Pod", None).await?;
-                let old =
-                    pods.iter().filter(|pod| is_client(pod) && !has_started(pod, since)).count();
-                Ok(if old == 0 {
-                    Look::Ready(())
-                } else {
-                    Look::NotYet(format!("{old} have not started since"))
-                })
-            })
+            .met("the client pods to run again", || self.poll_clients_restarted(since))
             .await
     }
 
-    fn pod(&self, container: &ContainerRef, labels: &Value) -> Value {
-        let program = json!({
-            "name": container.container, "image": self.cluster.given.client_image, "imagePullPolicy": "IfNotPresent", "args": [PAUSE],
+    async fn poll_clients_restarted(&self, since: SystemTime) -> Result<Look<()>, TargetError> {
+        let pods = self.list("Pod", None).await?;
+        let pending = pods.iter().filter(|pod| is_client(pod) && !has_started(pod, since)).count();
+        if pending == 0 {
+            Ok(Look::Ready(()))
+        } else {
+            Ok(Look::NotYet(format!("{pending} have not started since")))
+        }
+    }
+
+    fn client_pod_manifest(&self, container: &ContainerRef, labels: &Value) -> Value {
+        let container_spec = json!({
+            "name": container.container,
+            "image": self.cluster.given.client_image,
+            "imagePullPolicy": "IfNotPresent",
+            "args": [PAUSE],
             "resources": { "requests": { "cpu": "10m", "memory": "32Mi" } },
         });
-        let mut pod = restricted(&container.pod, NOBODY, program);
+        let mut pod = restricted(&container.pod, NOBODY, container_spec);
         pod["metadata"]["labels"] = labels.clone();
         pod["spec"]["restartPolicy"] = "Always".into();
-        // A client outlives the loss of any node but its own.
+
+        // A client survives the loss of any node but its own, so it runs on the node that is
+        // reserved for clients if there is one.
         pod["spec"]["tolerations"] = tolerations(self.cluster.has_observer);
         if self.cluster.has_observer {
             pod["spec"]["nodeSelector"] = json!({ OBSERVER: "true" });
@@ -113,7 +127,7 @@ fn is_client(pod: &Value) -> bool {
     pod["metadata"]["name"] == ContainerRef::of_client("").pod.as_str()
 }
 
-/// Whether a pod's first container was started after that time.
+/// Whether the pod's first container is running and was started after `since`.
 fn has_started(pod: &Value, since: SystemTime) -> bool {
     ContainerStatus::only(pod).running_since().is_some_and(|started| started > since)
 }

@@ -1,8 +1,12 @@
-//! One cluster as a run uses it: how it is reached, what it can do, and what of the run is on it.
+//! A run's connection to one cluster, and the state that its scenarios share.
+//!
+//! A [`Source`] creates or finds the cluster, [`reach`] connects to it, and [`Cluster::clear`]
+//! deletes the run's objects at the end.
 
 use super::{
     access::Access,
     error::{broken, gone, holds_nothing_of_ours},
+    images::ImageAvailability,
     journal::{Debt, Healing, Journal},
     kinds::{Kind, Kinds},
     lent::Lent,
@@ -33,42 +37,49 @@ use std::{
 };
 use tokio::sync::{OnceCell, RwLock};
 
-/// Until a namespace is gone: its pods' grace, its claims, and what a loaded machine adds.
+/// How long deleting a namespace may take: its pods' grace periods, the deletion of its claims, and
+/// a margin for a busy machine.
 pub(super) const GONE: Duration = Duration::from_secs(180);
 
-/// How many scenarios have an object that is in no namespace; held by the one that makes or deletes
-/// it.
-type Users = Arc<tokio::sync::Mutex<usize>>;
+/// How long the requests that delete a run's objects of one kind may take.
+const SWEEP_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Whether an image is there, and which fixture of ours that is; or why not. Found out once.
-type Found = Arc<OnceCell<Result<Option<&'static str>, String>>>;
+/// The number of scenarios that use a cluster-scoped object. A scenario holds the lock while it
+/// claims or deletes the object.
+type UserCount = Arc<tokio::sync::Mutex<usize>>;
 
-/// Whether the cluster carries something out: the inner error is what was seen instead, the outer
-/// one why that is unknown.
+/// The cached availability of one image.
+type ImageCheck = Arc<OnceCell<ImageAvailability>>;
+
+/// The result of testing whether the cluster enforces something, such as network policies.
+///
+/// The inner error describes what happened instead. The outer error says why the test gave no
+/// answer.
 pub(super) type Tried = Result<Result<(), String>, String>;
 
-/// Gives a run its cluster, and takes it back.
+/// Provides a run with a cluster, and releases the cluster afterwards.
 #[async_trait]
 pub trait Source: Send + Sync {
-    /// The cluster, ready to be used.
+    /// Creates or finds the cluster, and returns when it is ready for use.
     ///
     /// # Errors
-    /// There is none to be had; the error says how to get one.
+    /// No cluster is available. The error says how to get one.
     async fn get(&self, journal: &Journal) -> anyhow::Result<Given>;
 
-    /// Brings an image to every node that lacks it: what stands for it on this machine, or else the
-    /// one of that name from this machine's Docker, which pulls it where it must; the inner error
-    /// is its reason.
+    /// Imports an image into every node that lacks it.
+    ///
+    /// The image is built from `stand_in` if that is given. Otherwise it comes from this machine's
+    /// Docker, which pulls it if necessary. The inner error says why Docker cannot get it.
     ///
     /// # Errors
-    /// The image is here, and the cluster does not take it.
+    /// The image is on this machine, but the cluster does not accept it.
     async fn bring(
         &self,
         image: &str,
         stand_in: Option<Image>,
     ) -> anyhow::Result<Result<(), String>>;
 
-    /// Whether the image that was brought under this name is one that the command `image` has made.
+    /// Whether the image that was imported under this name was built by the `image` command.
     ///
     /// # Errors
     /// Docker does not answer.
@@ -80,103 +91,108 @@ pub trait Source: Send + Sync {
     /// Pauses a node for the rest of the run.
     ///
     /// # Errors
-    /// It still runs.
+    /// The node could not be paused.
     #[doc(hidden)]
     async fn pause(&self, node: &str) -> anyhow::Result<()> {
         anyhow::bail!("{node} belongs to a cluster that is not ours")
     }
 
-    /// Whether the cluster is there when the run is over.
+    /// Whether the cluster still exists after the run.
     fn stays(&self) -> bool;
 
-    /// The run is over: the cluster goes, or stays for the next one.
+    /// Deletes the cluster at the end of the run, or keeps it for the next run.
     ///
     /// # Errors
-    /// It stays and should not.
+    /// The cluster should have been deleted but still exists.
     async fn give_back(&self, journal: &Journal) -> anyhow::Result<()>;
 }
 
-/// What a source knows of the cluster that it gives.
+/// The description of a cluster that a [`Source`] provides.
 #[derive(Clone)]
 pub struct Given {
-    /// The target's name: `kind`.
+    /// The target's name, such as `kind`.
     pub target: &'static str,
-    /// How it is reached.
+    /// How to connect to the cluster.
     pub access: Access,
-    /// Its nodes, where we have power over them: the cluster is the run's alone then, which may
-    /// disturb it and bring images to it.
+    /// Control over the nodes; `None` for an existing cluster. With it, the cluster belongs to this
+    /// run alone, which may cause cluster-wide faults and import images.
     pub nodes: Option<Nodes>,
-    /// The one namespace that the run may use, which must be there and hold nobody's work; `None`
-    /// where it may make its own.
+    /// The existing, empty namespace to which `--namespace` confines the run; `None` if the run may
+    /// create its own namespaces.
     pub lent: Option<String>,
     /// The image of the client pods.
     pub client_image: String,
 }
 
-/// One cluster.
+/// A cluster that a run is connected to. All scenarios of the run share it.
 pub struct Cluster {
     pub(super) given: Given,
     pub(super) source: Arc<dyn Source>,
     pub(super) client: Client,
     pub(super) kinds: Arc<Kinds>,
+    /// The run's id, which is the value of [`RUN_LABEL`] on its objects.
     pub(super) run: String,
+    /// Whether a node is reserved for client pods.
     pub(super) has_observer: bool,
     pub(super) programs: Programs,
-    /// By name and pull policy.
-    pub(super) images: Mutex<BTreeMap<(String, String), Found>>,
+    /// The images that were checked, by name and pull policy.
+    pub(super) images: Mutex<BTreeMap<(String, String), ImageCheck>>,
+    /// The published images that were replaced by programs of this machine.
     pub(super) stand_ins: Mutex<Vec<String>>,
     pub(super) journal: Arc<Journal>,
     pub(super) probed: OnceCell<Probed>,
+    /// Whether the cluster enforces NetworkPolicies.
     pub(super) policies: OnceCell<Tried>,
+    /// Whether the cluster enforces PodDisruptionBudgets.
     pub(super) budgets: OnceCell<Tried>,
-    /// Held for reading by scenarios that share the cluster, for writing by one that disturbs it.
+    /// Scenarios that share the cluster hold this for reading. A scenario that needs the cluster to
+    /// itself holds it for writing.
     pub(super) gate: Arc<RwLock<()>>,
-    /// The number of the next one.
+    /// The number that the next scenario gets.
     pub(super) scenarios: AtomicUsize,
-    /// By kind and name.
-    users: Mutex<BTreeMap<(String, String), Users>>,
-    /// What the run has made on the cluster.
-    debt: Debt,
-    /// Namespaces that were asked to terminate.
-    going: Mutex<BTreeSet<String>>,
+    /// The users of each cluster-scoped object, by kind and name.
+    user_counts: Mutex<BTreeMap<(String, String), UserCount>>,
+    /// The journal entry that says to delete the run's objects.
+    cleanup_id: Debt,
+    /// The namespaces whose deletion was requested.
+    deleted_namespaces: Mutex<BTreeSet<String>>,
 }
 
-/// What a pod found out that was made for it.
+/// The results of the probe pod, which tests what the container runtime enforces.
 #[derive(Clone, Debug)]
 pub(super) struct Probed {
-    /// Memory limits kill, or why they are not believed to.
+    /// `Ok` if a container that exceeds its memory limit is killed. Otherwise, what happened.
     pub(super) memory: Result<(), String>,
-    /// Processes run under the user that they are given, or why not.
+    /// `Ok` if processes run as the user in `runAsUser`. Otherwise, what happened.
     pub(super) user: Result<(), String>,
 }
 
-/// Gets the cluster of a source, and asks what it serves.
+/// Gets a cluster from `source`, connects to it, and discovers the kinds that it serves.
 ///
 /// # Errors
-/// There is none to be had, it does not answer, or the journal cannot be written.
+/// No cluster is available, it does not answer, or the journal cannot be written.
 pub async fn reach(
     source: Arc<dyn Source>,
     run: &str,
     programs: Programs,
     journal: Arc<Journal>,
 ) -> anyhow::Result<Arc<Cluster>> {
-    let given = source.get(&journal).await?;
-    let Access { kubeconfig, context } = &given.access;
-    let client = given.access.connect().await?;
+    let provided = source.get(&journal).await?;
+    let Access { kubeconfig, context } = &provided.access;
+    let client = provided.access.connect().await?;
     let kinds = Kinds::discover(&client).await.with_context(|| {
         format!("the cluster of context {context} in {} does not answer", kubeconfig.display())
     })?;
-    let nodes = kinds.named("Node").context("the cluster serves no nodes")?;
-    let has_observer = match nodes.api("").list(&ListParams::default().labels(OBSERVER)).await {
-        Ok(observers) => !observers.items.is_empty(),
-        // A user that may not see the nodes has no observer to choose.
-        Err(kube::Error::Api(status)) if status.is_forbidden() => false,
-        Err(error) => return Err(error).context("the cluster does not tell its nodes"),
-    };
-    let (access, lent) = (given.access.clone(), given.lent.clone());
-    let debt = journal.owes(Healing::DeleteObjects { access, run: run.into(), lent })?;
+    let has_observer = has_observer_node(&kinds).await?;
+
+    let cleanup_id = journal.owes(Healing::DeleteObjects {
+        access: provided.access.clone(),
+        run: run.into(),
+        lent: provided.lent.clone(),
+    })?;
+
     Ok(Arc::new(Cluster {
-        given,
+        given: provided,
         source,
         client,
         kinds: Arc::new(kinds),
@@ -191,28 +207,42 @@ pub async fn reach(
         budgets: OnceCell::new(),
         gate: Arc::default(),
         scenarios: AtomicUsize::new(1),
-        users: Mutex::default(),
-        debt,
-        going: Mutex::default(),
+        user_counts: Mutex::default(),
+        cleanup_id,
+        deleted_namespaces: Mutex::default(),
     }))
 }
 
+/// Whether the cluster has a node that is reserved for client pods.
+async fn has_observer_node(kinds: &Kinds) -> anyhow::Result<bool> {
+    let nodes = kinds.named("Node").context("the cluster serves no nodes")?.api("");
+    match nodes.list(&ListParams::default().labels(OBSERVER)).await {
+        Ok(observers) => Ok(!observers.items.is_empty()),
+        // A user who may not list the nodes cannot choose one.
+        Err(kube::Error::Api(status)) if status.is_forbidden() => Ok(false),
+        Err(error) => Err(error).context("the cluster does not tell its nodes"),
+    }
+}
+
 impl Cluster {
-    /// The namespace that was lent, if one was.
+    /// Returns the namespace of `--namespace`, or `None` if the run creates its own.
     pub(super) fn lent_namespace(&self) -> Option<Lent<'_>> {
-        Some(Lent { kinds: &self.kinds, namespace: self.given.lent.as_deref()? })
+        let namespace = self.given.lent.as_deref()?;
+        Some(Lent { kinds: &self.kinds, namespace })
     }
 
-    /// Takes the namespace that was lent, and sees to it that client pods can be started.
+    /// Claims the namespace of `--namespace`, if any, and makes sure that client pods can start.
     ///
     /// # Errors
-    /// The cluster cannot be used: it says why. What was made meanwhile is still to be cleared.
+    /// The cluster cannot be used. Objects that were created so far must still be cleared.
     pub async fn make_ready(&self) -> anyhow::Result<()> {
-        if let Some(lent) = self.lent_namespace() {
-            lent.take(&self.run)
+        if let Some(namespace) = self.lent_namespace() {
+            namespace
+                .take(&self.run)
                 .await
                 .map_err(|error| broken("taking the namespace that was lent", error))?;
         }
+
         let image = &self.given.client_image;
         if let Err(reason) = self.has_image(image, "IfNotPresent").await? {
             anyhow::bail!(
@@ -223,75 +253,89 @@ impl Cluster {
         Ok(())
     }
 
-    /// Nothing of the run is on the cluster any more, or the cluster itself goes.
+    /// Records in the journal that the run's objects need no cleanup. Call it after
+    /// [`Self::clear`], or when the whole cluster is about to be deleted.
     ///
     /// # Errors
-    /// That cannot be written down.
+    /// The journal cannot be written.
     pub fn forget(&self) -> anyhow::Result<()> {
-        self.journal.healed(self.debt)
+        self.journal.healed(self.cleanup_id)
     }
 
-    /// The kind of that name, which every cluster serves.
+    /// Looks up a kind that every cluster is expected to serve.
     pub(super) fn kind(&self, name: &str) -> Result<&Kind, TargetError> {
         self.kinds.named(name).ok_or_else(|| {
             broken("asking for a kind", anyhow::anyhow!("the API server does not serve {name}"))
         })
     }
 
-    fn own_name(&self) -> String {
+    fn run_namespace_name(&self) -> String {
         format!("redis-conformance-{}", self.run)
     }
 
-    /// Makes the namespace for what serves the run as a whole, at the first call; where one was
-    /// lent it is that.
+    /// Returns the namespace for objects that serve the whole run, such as probe pods, and creates
+    /// it if necessary. With `--namespace`, it returns that namespace.
     pub(super) async fn own_namespace(&self) -> Result<String, TargetError> {
         if let Some(namespace) = &self.given.lent {
             return Ok(namespace.clone());
         }
-        let name = self.own_name();
-        let labels = json!({ RUN_LABEL: self.run });
-        let namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name, "labels": labels } });
-        let made = self.kind("Namespace")?.make("", namespace).await;
-        made.map_err(|error| broken(format!("making namespace {name}"), error))?;
+
+        let name = self.run_namespace_name();
+        let manifest = json!({
+            "apiVersion": "v1",
+            "kind": "Namespace",
+            "metadata": { "name": name, "labels": { RUN_LABEL: self.run } },
+        });
+        self.kind("Namespace")?
+            .make("", manifest)
+            .await
+            .map_err(|error| broken(format!("making namespace {name}"), error))?;
         Ok(name)
     }
 
-    /// The scenarios that have an object that is in no namespace.
-    pub(super) fn users(&self, kind: &str, name: &str) -> Users {
-        let mut all = self.users.lock().unwrap_or_else(PoisonError::into_inner);
-        Arc::clone(all.entry((kind.to_owned(), name.to_owned())).or_default())
+    /// Returns the counter of the scenarios that use a cluster-scoped object.
+    pub(super) fn users(&self, kind: &str, name: &str) -> UserCount {
+        let mut counts = self.user_counts.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(counts.entry((kind.to_owned(), name.to_owned())).or_default())
     }
 
-    /// A scenario needs such an object no more: the last one deletes it.
+    /// Ends one scenario's use of a cluster-scoped object. The last user deletes the object.
     pub(super) async fn leave(&self, kind: &str, name: &str) -> Result<(), TargetError> {
-        let users = self.users(kind, name);
-        let mut users = users.lock().await;
-        *users = users.saturating_sub(1);
-        if *users > 0 {
+        let count = self.users(kind, name);
+        let mut count = count.lock().await;
+        *count = count.saturating_sub(1);
+        if *count > 0 {
             return Ok(());
         }
-        gone(self.kind(kind)?.api("").delete(name, &DeleteParams::default()).await)
-            .map_err(|error| broken(format!("deleting {kind} {name}"), error))
+
+        let deleted = self.kind(kind)?.api("").delete(name, &DeleteParams::default()).await;
+        gone(deleted).map_err(|error| broken(format!("deleting {kind} {name}"), error))
     }
 
-    /// Deletes a namespace; it is waited for at the end.
+    /// Requests the deletion of a namespace. [`Self::clear`] waits for it at the end of the run.
     pub(super) async fn let_go(&self, namespace: &str) -> Result<(), TargetError> {
-        self.going.lock().unwrap_or_else(PoisonError::into_inner).insert(namespace.to_owned());
-        gone(self.kind("Namespace")?.api("").delete(namespace, &DeleteParams::default()).await)
-            .map_err(|error| broken(format!("deleting namespace {namespace}"), error))?;
-        // The controller looks after five seconds. What it then finds that others hold, as a pod
-        // its claim, it leaves for eight more: nothing in it is needed any longer, and pods need
-        // not end in order.
-        if let Err(error) = self.empty(namespace).await {
+        self.deleted_namespaces
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .insert(namespace.to_owned());
+        let api = self.kind("Namespace")?.api("");
+        let deleted = api.delete(namespace, &DeleteParams::default()).await;
+        gone(deleted).map_err(|error| broken(format!("deleting namespace {namespace}"), error))?;
+
+        // The namespace controller starts after five seconds. If it then finds an object in use,
+        // such as a pod's claim, it waits eight more. Nothing in the namespace is needed any more
+        // and pods need not stop gracefully, so delete both right away.
+        if let Err(error) = self.delete_pods_and_claims(namespace).await {
             tracing::debug!(%error, namespace, "what is in it goes with the namespace");
         }
         Ok(())
     }
 
-    async fn empty(&self, namespace: &str) -> anyhow::Result<()> {
+    async fn delete_pods_and_claims(&self, namespace: &str) -> anyhow::Result<()> {
         let pods = self.kind("Pod")?.api(namespace);
         pods.delete_collection(&DeleteParams::default().grace_period(0), &ListParams::default())
             .await?;
+
         let claims = self.kind("PersistentVolumeClaim")?.api(namespace);
         for claim in claims.list_metadata(&ListParams::default()).await? {
             gone(claims.delete(&claim.name_any(), &DeleteParams::default()).await)?;
@@ -299,46 +343,64 @@ impl Cluster {
         Ok(())
     }
 
-    /// Deletes what the run made, and waits until it is gone.
+    /// Deletes the objects that the run created, and waits until they are gone.
     ///
     /// # Errors
-    /// Something stays: it is named, with what holds it.
+    /// An object remains. The error names it and what blocks its deletion.
     pub async fn clear(&self) -> Result<(), TargetError> {
-        let of_namespace = match self.lent_namespace() {
-            Some(lent) => lent.give_back(&self.run).await,
-            None => self.let_go(&self.own_name()).await.map_err(Into::into),
+        let namespace_cleared = match self.lent_namespace() {
+            Some(namespace) => namespace.give_back(&self.run).await,
+            None => self.let_go(&self.run_namespace_name()).await.map_err(Into::into),
         };
-        let of_cluster = sweep(&self.kinds, &self.run).await;
-        of_namespace.and(of_cluster).map_err(|error| broken("clearing the cluster", error))?;
+        let cluster_cleared = sweep(&self.kinds, &self.run).await;
+        namespace_cleared
+            .and(cluster_cleared)
+            .map_err(|error| broken("clearing the cluster", error))?;
+
+        self.wait_for_deleted_namespaces().await
+    }
+
+    async fn wait_for_deleted_namespaces(&self) -> Result<(), TargetError> {
         let kind = self.kind("Namespace")?;
-        let watch = Watches::default();
-        let going = self.going.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        // A user with `--namespace` need not be allowed to see any.
-        if going.is_empty() {
+        let watches = Watches::default();
+        let deleted =
+            self.deleted_namespaces.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        // With `--namespace` none was deleted, and the user may not be allowed to list namespaces.
+        if deleted.is_empty() {
             return Ok(());
         }
+
         Until::within(GONE)
-            .on(watch.changes())
-            .met("the run's namespaces to be gone", || async {
-                let there = watch.list(kind, "").await?;
-                let left: Vec<String> = there
-                    .iter()
-                    .filter(|namespace| going.contains(json::text(namespace, "/metadata/name")))
-                    .map(|it| held(it))
-                    .collect();
-                Ok(if left.is_empty() { Look::Ready(()) } else { Look::NotYet(left.join("; ")) })
+            .on(watches.changes())
+            .met("the run's namespaces to be gone", || {
+                poll_namespaces_gone(&watches, kind, &deleted)
             })
             .await
     }
 }
 
-/// A namespace that stays, and what it says of the reason.
-fn held(namespace: &Value) -> String {
-    let conditions = json::list(namespace, "/status/conditions")
+async fn poll_namespaces_gone(
+    watches: &Watches,
+    namespace_kind: &Kind,
+    names: &BTreeSet<String>,
+) -> Result<Look<()>, TargetError> {
+    let mut remaining = Vec::new();
+    for namespace in watches.list(namespace_kind, "").await? {
+        if names.contains(json::text(&namespace, "/metadata/name")) {
+            remaining.push(describe_remaining_namespace(&namespace));
+        }
+    }
+
+    if remaining.is_empty() { Ok(Look::Ready(())) } else { Ok(Look::NotYet(remaining.join("; "))) }
+}
+
+/// Describes a namespace that still exists, with the reasons that its conditions give.
+fn describe_remaining_namespace(namespace: &Value) -> String {
+    let messages: Vec<&str> = json::list(namespace, "/status/conditions")
         .iter()
-        .filter(|condition| condition["status"] == "True");
-    let messages: Vec<&str> =
-        conditions.filter_map(|condition| condition["message"].as_str()).collect();
+        .filter(|condition| condition["status"] == "True")
+        .filter_map(|condition| condition["message"].as_str())
+        .collect();
     format!(
         "namespace {} is {}: {}",
         json::text(namespace, "/metadata/name"),
@@ -347,61 +409,67 @@ fn held(namespace: &Value) -> String {
     )
 }
 
-/// Deletes everything of a run that its label names: namespaces, and objects that are in none. One
-/// kind that its server cannot serve keeps nobody from deleting the others.
+/// Deletes the namespaces and other cluster-scoped objects that carry a run's label.
+///
+/// A failure with one kind does not stop the others, and the first error is returned.
 pub(super) async fn sweep(kinds: &Kinds, run: &str) -> anyhow::Result<()> {
-    const LIMIT: Duration = Duration::from_secs(60);
-    let labelled = ListParams::default().labels(&format!("{RUN_LABEL}={run}"));
-    let mut swept = Ok(());
+    let selector = ListParams::default().labels(&format!("{RUN_LABEL}={run}"));
+
+    let mut result = Ok(());
     for kind in kinds.in_no_namespace() {
-        let api = kind.api("");
-        let work = async {
-            for object in api.list(&labelled).await?.items {
-                let is_defined = |served: &&Kind| {
-                    kind.resource.kind == CRD
-                        && object.name_any()
-                            == format!("{}.{}", served.resource.plural, served.resource.group)
-                };
-                if let Some(defined) = kinds.in_namespaces().find(is_defined) {
-                    release(defined).await?;
-                }
-                gone(api.delete(&object.name_any(), &DeleteParams::default()).await)?;
-            }
-            Ok::<_, kube::Error>(())
+        let deletion = delete_selected(kinds, kind, &selector);
+        let condition = "what a run left on the cluster to be deleted";
+        let deleted = match at_most(SWEEP_TIMEOUT, condition, deletion).await {
+            Some(Ok(())) => Ok(()),
+            Some(Err(error)) if holds_nothing_of_ours(&error) => Ok(()),
+            Some(Err(error)) => Err(anyhow::Error::from(error)),
+            None => Err(anyhow::anyhow!(
+                "the API server did not answer within {} s",
+                SWEEP_TIMEOUT.as_secs()
+            )),
         };
+
         let doing = || format!("deleting each {} of run {run}", kind.resource.kind);
-        swept = swept.and(
-            match at_most(LIMIT, "what a run left on the cluster to be deleted", work).await {
-                Some(Err(error)) if holds_nothing_of_ours(&error) => Ok(()),
-                Some(done) => done.with_context(doing),
-                None => Err(anyhow::anyhow!(
-                    "the API server did not answer within {} s",
-                    LIMIT.as_secs()
-                ))
-                .with_context(doing),
-            },
-        );
+        result = result.and(deleted.with_context(doing));
     }
-    swept
+    result
 }
 
-/// Deletes the resources of a definition that a run has installed. Their operator goes too, and
-/// would leave its finalizers for ever.
-async fn release(kind: &Kind) -> kube::Result<()> {
+/// Deletes the selected objects of one cluster-scoped kind.
+async fn delete_selected(kinds: &Kinds, kind: &Kind, selector: &ListParams) -> kube::Result<()> {
+    let api = kind.api("");
+    for object in api.list(selector).await?.items {
+        let name = object.name_any();
+        if kind.resource.kind == CRD
+            && let Some(custom_kind) = kind_defined_by(kinds, &name)
+        {
+            force_delete_custom_resources(custom_kind).await?;
+        }
+        gone(api.delete(&name, &DeleteParams::default()).await)?;
+    }
+    Ok(())
+}
+
+/// Returns the namespaced kind that the CustomResourceDefinition of this name defines.
+fn kind_defined_by<'k>(kinds: &'k Kinds, definition_name: &str) -> Option<&'k Kind> {
+    kinds
+        .in_namespaces()
+        .find(|kind| definition_name == format!("{}.{}", kind.resource.plural, kind.resource.group))
+}
+
+/// Deletes all resources of a custom kind that the run installed, and removes their finalizers.
+/// Their operator is deleted too, so it would never remove them.
+async fn force_delete_custom_resources(kind: &Kind) -> kube::Result<()> {
     // The first request for a custom resource starts its watch cache. Until that is ready, a list
     // without a limit gets 429.
-    for resource in kind.everywhere().list(&ListParams::default().limit(u32::MAX)).await? {
-        let (api, name) =
-            (kind.api(&resource.namespace().unwrap_or_default()), resource.name_any());
+    let with_limit = ListParams::default().limit(u32::MAX);
+    let remove_finalizers = Patch::Merge(json!({ "metadata": { "finalizers": null } }));
+
+    for resource in kind.everywhere().list(&with_limit).await? {
+        let api = kind.api(&resource.namespace().unwrap_or_default());
+        let name = resource.name_any();
         gone(api.delete(&name, &DeleteParams::default()).await)?;
-        gone(
-            api.patch(
-                &name,
-                &PatchParams::default(),
-                &Patch::Merge(json!({ "metadata": { "finalizers": null } })),
-            )
-            .await,
-        )?;
+        gone(api.patch(&name, &PatchParams::default(), &remove_finalizers).await)?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What a cluster cannot do for a Compose service, whose container is a plain pod here.
+//! Checks Compose services against the limits of a cluster, where each runs as a plain pod.
 
 use crate::{
     base::assumption::Effect,
@@ -10,17 +10,18 @@ use crate::{
     targets::{Applied, Capability, Unsupported},
 };
 
-/// Refuses the services whose addresses would lead out of the run, and records what the others
-/// lose.
+/// Refuses services that use a fixed address, which would lead outside the run. Records which
+/// services lose their files on a cluster, where every restart begins with a fresh file system.
 pub(super) fn judge(objects: &[Object], applied: &mut Applied) -> Result<(), Unsupported> {
     for service in objects {
-        let Some(life) = service.life() else { continue };
-        if service.json["spec"]["replicas"] == 0
-            || applied.left_out(&service.key(), service.name()).is_some()
-        {
+        // Only objects that come from a Compose file have these settings.
+        let Some(compose_settings) = service.life() else { continue };
+        let is_scaled_to_zero = service.json["spec"]["replicas"] == 0;
+        if is_scaled_to_zero || applied.left_out(&service.key(), service.name()).is_some() {
             continue;
         }
-        if let Some(host) = life.wiring.uses {
+
+        if let Some(host) = compose_settings.wiring.uses {
             let reason = format!(
                 "{} uses {host}, which would lead out of the run; use the target local or docker",
                 service.subject()
@@ -31,7 +32,7 @@ pub(super) fn judge(objects: &[Object], applied: &mut Applied) -> Result<(), Uns
             });
         }
 
-        // Redis itself writes only to its data directory.
+        // Redis itself writes only to its data directory, but a start script may write elsewhere.
         let container = &service.json["spec"]["template"]["spec"]["containers"][0];
         let has_script =
             !list(container, "/command").is_empty() || text(container, "/args/0").ends_with("sh");

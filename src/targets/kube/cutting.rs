@@ -1,5 +1,6 @@
-//! Links that are cut on the cluster's nodes, where each scenario has packet filters of its own;
-//! they go with it.
+//! Cuts network links between pods with nftables rules on the cluster's nodes.
+//!
+//! Each scenario has its own nftables table, which is removed when the scenario ends.
 
 use super::{journal::Healing, scenario::Scenario};
 use crate::{
@@ -12,47 +13,67 @@ use crate::{
 use std::collections::BTreeSet;
 
 impl Scenario {
-    /// Why links cannot be cut here, if so.
+    /// Checks whether links can be cut on this cluster. The inner error says why not.
     pub(super) async fn can_cut(&self) -> Result<Result<(), String>, TargetError> {
-        let Some(nodes) = &self.cluster.given.nodes else {
+        let Some(docker_nodes) = &self.cluster.given.nodes else {
             return Ok(Err("the nodes of this cluster are not accessible".into()));
         };
-        let all = self.list("Node", None).await?;
-        // They are made of one image.
-        let node = all.first().map(|node| json::text(node, "/metadata/name")).unwrap_or_default();
-        let lack = "its nodes have no nft, as those of older versions of kind and k3s";
-        Ok(if nodes.has_filters(node).await? { Ok(()) } else { Err(lack.into()) })
+
+        // All nodes run the same image, so it is enough to check one.
+        let nodes = self.list("Node", None).await?;
+        let name = nodes.first().map(|node| json::text(node, "/metadata/name")).unwrap_or_default();
+        if !docker_nodes.has_filters(name).await? {
+            let reason = "its nodes have no nft, as those of older versions of kind and k3s";
+            return Ok(Err(reason.into()));
+        }
+        Ok(Ok(()))
     }
 
-    /// Cuts these links and no others, each on the node of the pod that gets the packets: there all
-    /// of them come by.
+    /// Replaces the `current` cuts with the `wanted` ones.
+    ///
+    /// Packets are dropped on the node of the receiving pod, because all of them pass through it.
     pub(super) async fn cut_instead(
         &self,
-        cuts: &mut Cuts,
+        current: &mut Cuts,
         wanted: Cuts,
     ) -> Result<(), TargetError> {
-        let (before, after) = (cuts.by_node(), wanted.by_node());
+        let before = current.by_node();
+        let after = wanted.by_node();
         let nodes: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
-        for node in nodes.into_iter().filter(|node| before.get(*node) != after.get(*node)) {
-            let is_cut_here = |healing: &Healing| matches!(healing, Healing::OpenLinks { node: cut, .. } if cut == node);
-            let Some(ways) = after.get(node) else {
-                self.repair_pending(is_cut_here).await?;
+
+        for node in nodes {
+            if before.get(node) == after.get(node) {
+                continue;
+            }
+
+            let is_for_node = |repair: &Healing| opens_links_on(repair, node);
+            let Some(dropped_traffic) = after.get(node) else {
+                // No link on this node is cut any more.
+                self.repair_pending(is_for_node).await?;
                 continue;
             };
-            // What is lost on these ways, and nothing else of this scenario's.
-            let table = self.table();
-            if self.owed(is_cut_here).is_empty() {
+
+            let table = self.nftables_table();
+            if self.owed(is_for_node).is_empty() {
                 self.owe(Healing::OpenLinks { node: node.clone(), table: table.clone() })?;
             }
-            self.nodes()?.filter(node, &links::rules(&table, ways), &self.cluster.journal).await?;
+
+            // These rules replace all earlier rules of this scenario on the node.
+            let rules = links::rules(&table, dropped_traffic);
+            self.nodes()?.filter(node, &rules, &self.cluster.journal).await?;
         }
-        *cuts = wanted;
+
+        *current = wanted;
         Ok(())
     }
 
-    /// The name of its packet filters, which no other scenario on the cluster has.
-    fn table(&self) -> String {
-        let [_, (_, scenario)] = self.names.labels();
-        format!("redis-conformance-{scenario}")
+    /// Returns the name of this scenario's nftables table, which is unique on the cluster.
+    fn nftables_table(&self) -> String {
+        let [_, (_, scenario_id)] = self.names.labels();
+        format!("redis-conformance-{scenario_id}")
     }
+}
+
+fn opens_links_on(repair: &Healing, node_name: &str) -> bool {
+    matches!(repair, Healing::OpenLinks { node, .. } if node == node_name)
 }

@@ -1,5 +1,6 @@
-//! Saves work on a cluster that is deleted after the run: it removes workers that no scenario
-//! needs, and deletes no volumes one by one.
+//! Saves work on a cluster that is deleted after the run.
+//!
+//! Workers that no scenario needs are removed, and volumes are not deleted one by one.
 
 use super::{
     cluster::Cluster,
@@ -15,69 +16,84 @@ use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
 use serde_json::{Value, json};
 use std::sync::atomic::Ordering;
 
-/// Later scenarios delete their volumes, so that a long run does not fill the disk.
+/// Scenarios after this many delete their volumes, so that a long run does not fill the disk.
 const SCENARIOS_THAT_LEAVE_VOLUMES: usize = 100;
 
 impl Cluster {
-    /// Takes all but a few workers out of the cluster. No scenario may have pods on it.
+    /// Takes all but a few workers out of the cluster. Call it only while no scenario has pods.
     pub(crate) async fn remove_idle_workers(&self) -> Result<(), TargetError> {
-        for node in idle_workers(&self.all("Node").await?, &self.all("Pod").await?) {
+        let nodes = self.list_cluster_wide("Node").await?;
+        let pods = self.list_cluster_wide("Pod").await?;
+
+        for node in idle_workers(&nodes, &pods) {
             let doing = || format!("taking node {node} out of the cluster");
             self.source.pause(&node).await.map_err(|error| broken(doing(), error))?;
-            gone(self.kind("Node")?.api("").delete(&node, &DeleteParams::default()).await)
-                .map_err(|error| broken(doing(), error))?;
+
+            let node_api = self.kind("Node")?.api("");
+            let deleted = node_api.delete(&node, &DeleteParams::default()).await;
+            gone(deleted).map_err(|error| broken(doing(), error))?;
         }
         Ok(())
     }
 
-    async fn all(&self, kind: &str) -> Result<Vec<Value>, TargetError> {
+    async fn list_cluster_wide(&self, kind: &str) -> Result<Vec<Value>, TargetError> {
         let kind = self.kind(kind)?;
-        let all = kind.everywhere().list(&ListParams::default()).await;
-        Ok(all
-            .map_err(|error| broken(format!("listing each {}", kind.resource.kind), error))?
-            .iter()
-            .map(|one| kind.json(one))
-            .collect())
+        let objects = kind
+            .everywhere()
+            .list(&ListParams::default())
+            .await
+            .map_err(|error| broken(format!("listing each {}", kind.resource.kind), error))?;
+        Ok(objects.iter().map(|object| kind.json(object)).collect())
     }
 }
 
 impl Scenario {
-    /// Leaves its volumes to the end of the cluster. Their provisioner would start a pod to delete
-    /// each.
+    /// Keeps this scenario's volumes until the cluster is deleted. Otherwise their provisioner
+    /// would start a pod to delete each of them.
     pub(super) async fn leave_volumes(&self) -> anyhow::Result<()> {
-        let is_late = self.cluster.scenarios.load(Ordering::Relaxed) > SCENARIOS_THAT_LEAVE_VOLUMES;
-        if self.cluster.source.stays() || self.held().fills_volumes || is_late {
+        let is_long_run =
+            self.cluster.scenarios.load(Ordering::Relaxed) > SCENARIOS_THAT_LEAVE_VOLUMES;
+        if self.cluster.source.stays() || self.held().fills_volumes || is_long_run {
             return Ok(());
         }
-        let (volumes, kept) = (
-            self.cluster.kind("PersistentVolume")?.api(""),
-            json!({ "spec": { "persistentVolumeReclaimPolicy": "Retain" } }),
-        );
+
+        let volumes = self.cluster.kind("PersistentVolume")?.api("");
+        let retain = json!({ "spec": { "persistentVolumeReclaimPolicy": "Retain" } });
         for claim in self.list("PersistentVolumeClaim", None).await? {
-            // The name of a provisioned volume has the uid of its claim.
+            // A dynamically provisioned volume is named after the uid of its claim.
             let volume = json::text(&claim, "/spec/volumeName");
             if volume == format!("pvc-{}", json::text(&claim, "/metadata/uid")) {
-                gone(volumes.patch(volume, &PatchParams::default(), &Patch::Merge(&kept)).await)?;
+                gone(volumes.patch(volume, &PatchParams::default(), &Patch::Merge(&retain)).await)?;
             }
         }
         Ok(())
     }
 }
 
-/// The workers beyond a few, first those that are not ready. One that runs a pod of the cluster
-/// itself, such as its DNS, is not idle.
+/// Returns the names of the idle workers that can be removed while [`FEW_WORKERS`] remain. Workers
+/// that are not ready come first.
 fn idle_workers(nodes: &[Value], pods: &[Value]) -> Vec<String> {
     let mut workers: Vec<&Value> = nodes.iter().rev().filter(|node| !is_apart(node)).collect();
     workers.sort_by_key(|node| json::holds(node, "Ready"));
-    let others = || {
-        pods.iter()
-            .filter(|pod| json::controller(pod).is_none_or(|owner| owner["kind"] != "DaemonSet"))
-    };
-    let idle = workers
+
+    let surplus = workers.len().saturating_sub(FEW_WORKERS);
+    workers
         .iter()
         .map(|node| json::text(node, "/metadata/name"))
-        .filter(|node| others().all(|pod| pod["spec"]["nodeName"] != *node));
-    idle.take(workers.len().saturating_sub(FEW_WORKERS)).map(ToOwned::to_owned).collect()
+        .filter(|name| is_idle(name, pods))
+        .take(surplus)
+        .map(ToOwned::to_owned)
+        .collect()
+}
+
+/// Whether a node runs only DaemonSet pods. A node that runs the cluster's DNS, for example, is not
+/// idle.
+fn is_idle(node: &str, pods: &[Value]) -> bool {
+    pods.iter().filter(|pod| pod["spec"]["nodeName"] == node).all(belongs_to_daemon_set)
+}
+
+fn belongs_to_daemon_set(pod: &Value) -> bool {
+    json::controller(pod).is_some_and(|owner| owner["kind"] == "DaemonSet")
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
-//! What a scenario that has the cluster for itself changes of it: its nodes and its default class;
-//! each is put back.
+//! Faults that affect the whole cluster: stopping or cordoning nodes, and changing the default
+//! storage class.
+//!
+//! Only a scenario that has the cluster to itself may cause them. Before each change, its repair is
+//! written to the journal, so that `clean` can undo it if the run is killed.
 
 use super::{
     error::broken,
@@ -21,11 +24,11 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// A whole cluster is restarted.
-const RESTART: Duration = Duration::from_secs(300);
+/// How long the nodes may take to be ready after the whole cluster was restarted.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Scenario {
-    /// Whether this scenario may disturb the whole cluster.
+    /// Fails unless the cluster belongs to this run and no other scenario is using it.
     pub(super) fn may_disturb(&self, capability: Capability) -> Result<(), TargetError> {
         if self.cluster.given.nodes.is_none() {
             let reason =
@@ -41,116 +44,133 @@ impl Scenario {
         Ok(())
     }
 
+    /// Returns the handle that controls the nodes. An existing cluster has none.
     pub(super) fn nodes(&self) -> Result<&Nodes, Unsupported> {
-        let reason = || "the nodes of this cluster cannot be stopped or started".into();
-        self.cluster
-            .given
-            .nodes
-            .as_ref()
-            .ok_or_else(|| Unsupported { capability: Capability::NodeFaults, reason: reason() })
+        let Some(nodes) = &self.cluster.given.nodes else {
+            let reason = "the nodes of this cluster cannot be stopped or started".into();
+            return Err(Unsupported { capability: Capability::NodeFaults, reason });
+        };
+        Ok(nodes)
     }
 
-    /// Writes down how a thing is put back, before it is changed.
-    pub(super) fn owe(&self, healing: Healing) -> Result<(), TargetError> {
-        let debt = self
+    /// Records a pending repair in the journal and in this scenario. Call it before the change.
+    pub(super) fn owe(&self, action: Healing) -> Result<(), TargetError> {
+        let id = self
             .cluster
             .journal
-            .owes(healing.clone())
+            .owes(action.clone())
             .map_err(|error| broken("recording a fault to undo", error))?;
-        self.held().disturbed.push((debt, healing));
+        self.held().disturbed.push((id, action));
         Ok(())
     }
 
-    /// It is as it was.
-    fn healed(&self, debt: Debt) -> Result<(), TargetError> {
-        self.held().disturbed.retain(|(other, _)| *other != debt);
+    /// Records that a repair is no longer pending.
+    fn mark_repaired(&self, id: Debt) -> Result<(), TargetError> {
+        self.held().disturbed.retain(|(pending_id, _)| *pending_id != id);
         self.cluster
             .journal
-            .healed(debt)
+            .healed(id)
             .map_err(|error| broken("recording that a fault was undone", error))
     }
 
-    /// What is owed and is meant by this.
-    pub(super) fn owed(&self, is_meant: impl Fn(&Healing) -> bool) -> Vec<(Debt, Healing)> {
-        self.held().disturbed.iter().filter(|(_, healing)| is_meant(healing)).cloned().collect()
+    /// Returns this scenario's pending repairs that match `predicate`, oldest first.
+    pub(super) fn owed(&self, predicate: impl Fn(&Healing) -> bool) -> Vec<(Debt, Healing)> {
+        self.held().disturbed.iter().filter(|(_, action)| predicate(action)).cloned().collect()
     }
 
-    async fn repair_one(&self, healing: &Healing) -> Result<(), TargetError> {
+    /// Performs a repair without marking it as done.
+    async fn repair_one(&self, action: &Healing) -> Result<(), TargetError> {
         let kinds = ready(Ok(Arc::clone(&self.cluster.kinds)));
-        repair(healing, kinds)
+        repair(action, kinds)
             .await
             .map_err(|error| broken("putting back what a fault has changed", error))
     }
 
-    /// Puts back what is owed and is meant by this.
+    /// Performs the pending repairs that match `predicate`.
     pub(super) async fn repair_pending(
         &self,
-        is_meant: impl Fn(&Healing) -> bool,
+        predicate: impl Fn(&Healing) -> bool,
     ) -> Result<(), TargetError> {
-        for (debt, healing) in self.owed(is_meant) {
-            self.repair_one(&healing).await?;
-            self.healed(debt)?;
+        for (id, action) in self.owed(predicate) {
+            self.repair_one(&action).await?;
+            self.mark_repaired(id)?;
         }
         Ok(())
     }
 
-    /// All nodes, those included that are for the control plane or for clients alone.
+    /// Returns all nodes, including those reserved for the control plane or for clients.
     pub(super) async fn machines(&self) -> Result<Vec<Arc<Value>>, TargetError> {
         self.watches.list(self.cluster.kind("Node")?, "").await
     }
 
-    /// Takes power from nodes.
+    /// Powers the nodes off, after recording that they must be started again.
     pub(super) async fn take_power(&self, nodes: &[&str]) -> Result<(), TargetError> {
         self.capability(Capability::NodeFaults).await?;
-        let nodes = self.nodes()?.by_address(nodes).await?;
-        self.owe(Healing::StartNodes { nodes: nodes.clone() })?;
-        let names: Vec<&str> = nodes.iter().map(String::as_str).collect();
+        let in_start_order = self.nodes()?.by_address(nodes).await?;
+        self.owe(Healing::StartNodes { nodes: in_start_order.clone() })?;
+
+        let names: Vec<&str> = in_start_order.iter().map(String::as_str).collect();
         self.nodes()?.power_off(&names, &self.cluster.journal).await
     }
 
-    /// Takes the power of all nodes, and gives it back: pods are started again in place, from their
-    /// volumes. The clients' node is among them: left alone it would know the addresses from before
-    /// for as long as its line to the API server that went seems to stand.
+    /// Powers all nodes off and on again. Pods restart in place, from their volumes.
+    ///
+    /// The clients' node is restarted too. Otherwise it would keep using the old addresses for as
+    /// long as its connection to the old API server appeared to be open.
     pub(super) async fn restart_nodes(&self) -> Result<(), TargetError> {
-        // Before anything is lost: what pods have in emptyDirs goes first.
+        // Check this first, because deleting the emptyDirs cannot be undone.
         self.capability(Capability::NodeFaults).await?;
         let nodes = self.machines().await?;
         let names: Vec<&str> =
             nodes.iter().filter_map(|node| node["metadata"]["name"].as_str()).collect();
-        self.drop_scratch(&names).await?;
+        self.delete_empty_dirs_on(&names).await?;
+
         self.take_power(&names).await?;
-        let off = SystemTime::now();
+        let powered_off_at = SystemTime::now();
+        // End the streams and watches that went through the stopped API server.
         take(&mut self.held().power_cut).cancel();
         self.watches.forget();
-        let owed = self.owed(|healing| matches!(healing, Healing::StartNodes { .. }));
-        for (_, healing) in &owed {
-            self.repair_one(healing).await?;
+
+        let restarts = self.owed(|action| matches!(action, Healing::StartNodes { .. }));
+        for (_, action) in &restarts {
+            self.repair_one(action).await?;
         }
-        Until::within(RESTART)
+        Until::within(RESTART_TIMEOUT)
             .on(self.changes())
-            .met::<_, TargetError, _>("every node to tell that it is there again", || async {
-                let now = self.machines().await?;
-                let silent: Vec<&str> = now
-                    .iter()
-                    .filter(|node| !has_spoken(node, off))
-                    .filter_map(|it| it["metadata"]["name"].as_str())
-                    .collect();
-                Ok(if silent.is_empty() {
-                    Look::Ready(())
-                } else {
-                    Look::NotYet(format!("not from {}", silent.join(", ")))
-                })
+            .met("every node to tell that it is there again", || {
+                self.poll_nodes_ready(powered_off_at)
             })
             .await?;
-        self.clients_run_again(off).await?;
-        // Not before: a `clean` that repairs it must know that the API server has but begun to
-        // start.
-        owed.into_iter().try_for_each(|(debt, _)| self.healed(debt))
+        self.clients_run_again(powered_off_at).await?;
+
+        // Only now are the repairs done. If the run is killed earlier, `clean` must know that the
+        // API server may still be starting.
+        for (id, _) in restarts {
+            self.mark_repaired(id)?;
+        }
+        Ok(())
     }
 
-    /// A machine that gets its power back still has what pods had written to emptyDirs; one that
-    /// comes in its place has volumes alone, and those are what is to be kept.
-    async fn drop_scratch(&self, nodes: &[&str]) -> Result<(), TargetError> {
+    /// Checks once whether every node has reported that it is ready after `since`.
+    async fn poll_nodes_ready(&self, since: SystemTime) -> Result<Look<()>, TargetError> {
+        let nodes = self.machines().await?;
+        let silent: Vec<&str> = nodes
+            .iter()
+            .filter(|node| !has_reported_ready(node, since))
+            .filter_map(|node| node["metadata"]["name"].as_str())
+            .collect();
+        if silent.is_empty() {
+            Ok(Look::Ready(()))
+        } else {
+            Ok(Look::NotYet(format!("not from {}", silent.join(", "))))
+        }
+    }
+
+    /// Deletes the emptyDir volumes of this scenario's pods on these nodes.
+    ///
+    /// A restarted machine would still have that data, but a replacement would not. Only persistent
+    /// volumes are meant to survive.
+    async fn delete_empty_dirs_on(&self, nodes: &[&str]) -> Result<(), TargetError> {
         let pods = self.list("Pod", None).await?;
         for pod in &pods {
             let node = json::text(pod, "/spec/nodeName");
@@ -161,73 +181,87 @@ impl Scenario {
         Ok(())
     }
 
-    /// Objects of the whole cluster stay as they are, but for whether a class is the default and
-    /// whether a node takes pods: how that is put back is written down before it is changed.
+    /// Checks a patch to an object that belongs to the whole cluster, and records how to undo it.
+    ///
+    /// A scenario may change which storage class is the default, cordon a node, and uncordon a node
+    /// that it has cordoned. Any other patch is an error.
     pub(super) async fn will_change_the_cluster(
         &self,
         key: &ObjectKey,
         patch: &Value,
     ) -> Result<(), TargetError> {
+        let is_cordon = patch == &json!({ "spec": { "unschedulable": true } });
+        let is_uncordon = patch == &json!({ "spec": { "unschedulable": null } });
         match key.kind.as_str() {
-            "StorageClass" if mark(patch).is_some() => {
+            "StorageClass" if default_class_annotation(patch).is_some() => {
                 self.may_disturb(Capability::StorageClasses)?;
-                let is_owed = |healing: &Healing| matches!(healing, Healing::DefaultClass { class, .. } if *class == key.name);
-                if !self.owed(is_owed).is_empty() {
-                    return Ok(());
-                }
-                let class =
-                    self.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()))?;
-                let mark = mark(&class).and_then(|mark| mark.as_str().map(ToOwned::to_owned));
-                self.owe(Healing::DefaultClass { class: key.name.clone(), mark })
+                self.record_default_class(key).await
             }
-            "Node" if patch == &json!({ "spec": { "unschedulable": true } }) => {
+            "Node" if is_cordon => {
                 self.may_disturb(Capability::NodeFaults)?;
                 self.owe(Healing::Uncordon { node: key.name.clone() })
             }
-            "Node"
-                if patch == &json!({ "spec": { "unschedulable": null } })
-                    && !self.owed(is_cordon_of(&key.name)).is_empty() =>
-            {
-                Ok(())
-            }
+            "Node" if is_uncordon && !self.owed(uncordons(&key.name)).is_empty() => Ok(()),
             _ => Err(not_ours(key)),
         }
     }
 
-    /// A node that takes pods owes nothing any more.
-    pub(super) fn has_changed_the_cluster(&self, object: &Value) -> Result<(), TargetError> {
-        if object["kind"] != "Node" || object["spec"]["unschedulable"] == true {
+    /// Records how to restore a storage class's default annotation, unless that is recorded
+    /// already.
+    async fn record_default_class(&self, key: &ObjectKey) -> Result<(), TargetError> {
+        let is_recorded = !self.owed(restores_class(&key.name)).is_empty();
+        if is_recorded {
             return Ok(());
         }
-        for (debt, _) in self.owed(is_cordon_of(json::text(object, "/metadata/name"))) {
-            self.healed(debt)?;
+
+        let class = self.get(key).await?.ok_or_else(|| TargetError::Missing(key.to_string()))?;
+        let mark = default_class_annotation(&class).and_then(Value::as_str).map(ToOwned::to_owned);
+        self.owe(Healing::DefaultClass { class: key.name.clone(), mark })
+    }
+
+    /// Updates the pending repairs after a patch: a node that is schedulable again no longer needs
+    /// to be uncordoned.
+    pub(super) fn has_changed_the_cluster(&self, patched: &Value) -> Result<(), TargetError> {
+        if patched["kind"] != "Node" || patched["spec"]["unschedulable"] == true {
+            return Ok(());
+        }
+
+        for (id, _) in self.owed(uncordons(json::text(patched, "/metadata/name"))) {
+            self.mark_repaired(id)?;
         }
         Ok(())
     }
 
-    /// Puts back what is still as this scenario left it, the last first; the first problem is
-    /// reported, and nothing is left out for it.
+    /// Performs all pending repairs, newest first. A failure does not stop the others, and the
+    /// first error is returned.
     pub(super) async fn put_back(&self) -> Result<(), TargetError> {
-        let mut first = Ok(());
-        for (debt, healing) in self.owed(|_| true).into_iter().rev() {
-            first = first.and(self.repair_one(&healing).await.and_then(|()| self.healed(debt)));
+        let mut result = Ok(());
+        for (id, action) in self.owed(|_| true).into_iter().rev() {
+            let repaired = self.repair_one(&action).await.and_then(|()| self.mark_repaired(id));
+            result = result.and(repaired);
         }
-        first
+        result
     }
 }
 
-fn is_cordon_of(name: &str) -> impl Fn(&Healing) -> bool {
-    move |healing| matches!(healing, Healing::Uncordon { node } if node == name)
+/// Returns a predicate for the repairs that uncordon this node.
+fn uncordons(name: &str) -> impl Fn(&Healing) -> bool {
+    move |action| matches!(action, Healing::Uncordon { node } if node == name)
 }
 
-/// Whether the annotation of the default class is there, and what it says.
-fn mark(object: &Value) -> Option<Value> {
-    object["metadata"]["annotations"].get(DEFAULT_CLASS).cloned()
+/// Returns a predicate for the repairs that restore this storage class's default annotation.
+fn restores_class(name: &str) -> impl Fn(&Healing) -> bool {
+    move |action| matches!(action, Healing::DefaultClass { class, .. } if class == name)
 }
 
-/// Whether a node is Ready and has said so since then.
-fn has_spoken(node: &Value, since: SystemTime) -> bool {
-    let Some(ready) = json::condition(node, "Ready") else { return false };
-    let spoke = ready["lastHeartbeatTime"].as_str().and_then(crate::base::time::read);
-    ready["status"] == "True" && spoke.is_some_and(|spoke| spoke > since)
+/// Returns the annotation that marks the default storage class, if the object or patch has it.
+fn default_class_annotation(object: &Value) -> Option<&Value> {
+    object["metadata"]["annotations"].get(DEFAULT_CLASS)
+}
+
+/// Whether a node is Ready, with a heartbeat later than `since`.
+fn has_reported_ready(node: &Value, since: SystemTime) -> bool {
+    let Some(condition) = json::condition(node, "Ready") else { return false };
+    let heartbeat = condition["lastHeartbeatTime"].as_str().and_then(crate::base::time::read);
+    condition["status"] == "True" && heartbeat.is_some_and(|time| time > since)
 }

@@ -1,4 +1,7 @@
-//! The client library's errors in the target's words.
+//! Converts errors of the `kube` client library into [`TargetError`]s.
+//!
+//! The main distinction is between a refusal, which is about the user's manifests, and a failure of
+//! the cluster, which says nothing about them.
 
 use super::names::Names;
 use crate::{
@@ -7,9 +10,9 @@ use crate::{
 };
 use kube::core::Status;
 
-/// What this cluster forbids beside Kubernetes itself: that says nothing about the manifests
-/// elsewhere.
-const HOUSE_RULES: &[&str] = &[
+/// Parts of the messages for requests that this cluster's own policies forbid. Such a rejection
+/// says nothing about how the manifests would do on another cluster.
+const CLUSTER_POLICY_MESSAGES: &[&str] = &[
     "exceeded quota",
     "admission webhook",
     "ValidatingAdmissionPolicy",
@@ -18,101 +21,135 @@ const HOUSE_RULES: &[&str] = &[
     "is forbidden: User ",
 ];
 
-/// Something of the cluster does not work. Of what the API server answers its own words are
-/// reported, and not how the library holds them.
+const UNAUTHORIZED: u16 = 401;
+const METHOD_NOT_ALLOWED: u16 = 405;
+const CONFLICT: u16 = 409;
+const TOO_MANY_REQUESTS: u16 = 429;
+
+/// Returns the error for a cluster operation that failed.
+///
+/// If the cause is an answer of the API server, the error shows the server's own message instead of
+/// the library's representation of it.
 pub(super) fn broken(doing: impl Into<String>, cause: impl Into<anyhow::Error>) -> TargetError {
-    let cause = cause.into();
-    let said = cause.chain().find_map(|link| match link.downcast_ref::<kube::Error>() {
-        Some(kube::Error::Api(status)) => Some(anyhow::anyhow!(
-            "the API server says: {} ({} {})",
-            status.message,
-            status.code,
-            status.reason
-        )),
-        _ => None,
-    });
-    let Some(said) = said else { return TargetError::broken(doing, cause) };
+    let cause: anyhow::Error = cause.into();
+    let Some(mut readable) = api_server_message(&cause) else {
+        return TargetError::broken(doing, cause);
+    };
+
+    // Keep the context that callers have wrapped around the library's error.
     let contexts: Vec<String> = cause
         .chain()
         .take_while(|link| link.downcast_ref::<kube::Error>().is_none())
         .map(ToString::to_string)
         .collect();
-    TargetError::broken(doing, contexts.into_iter().rev().fold(said, anyhow::Error::context))
+    for context in contexts.into_iter().rev() {
+        readable = readable.context(context);
+    }
+    TargetError::broken(doing, readable)
 }
 
-/// What the API server says to an object: no, or nothing that makes sense.
+/// Returns the API server's answer as an error of its own, if `error` was caused by one.
+fn api_server_message(error: &anyhow::Error) -> Option<anyhow::Error> {
+    for link in error.chain() {
+        if let Some(kube::Error::Api(status)) = link.downcast_ref::<kube::Error>() {
+            return Some(anyhow::anyhow!(
+                "the API server says: {} ({} {})",
+                status.message,
+                status.code,
+                status.reason
+            ));
+        }
+    }
+    None
+}
+
+/// Returns a function for `map_err` that classifies a failed request about an object: the object is
+/// missing, the object is refused, or the cluster is at fault.
 pub(super) fn refused(
     key: &ObjectKey,
     place: &Place,
     names: &Names,
 ) -> impl FnOnce(kube::Error) -> TargetError {
     move |error| match error {
-        kube::Error::Api(status)
-            if status.is_not_found() && !status.message.contains("namespaces") =>
-        {
+        kube::Error::Api(status) if is_object_missing(&status) => {
             TargetError::Missing(key.to_string())
         }
-        kube::Error::Api(status)
-            if HOUSE_RULES.iter().any(|rule| status.message.contains(rule)) =>
-        {
-            broken(
-                format!("applying {key} ({place}), which this cluster's own rules forbid"),
-                anyhow::anyhow!(names.words(&status.message)),
-            )
-        }
-        // A server that is overloaded, that stops, or that no longer knows us says nothing about
-        // the object; nor does another's change of it.
-        kube::Error::Api(status)
-            if (400..500).contains(&status.code) && !matches!(status.code, 401 | 409 | 429) =>
-        {
-            TargetError::Refused {
-                key: key.clone(),
-                place: place.clone(),
-                reason: names.words(&status.message),
-            }
-        }
+        kube::Error::Api(status) if violates_cluster_policy(&status) => broken(
+            format!("applying {key} ({place}), which this cluster's own rules forbid"),
+            anyhow::anyhow!(names.words(&status.message)),
+        ),
+        kube::Error::Api(status) if is_object_at_fault(&status) => TargetError::Refused {
+            key: key.clone(),
+            place: place.clone(),
+            reason: names.words(&status.message),
+        },
         error => broken(format!("telling the API server of {key}"), error),
     }
 }
 
-/// What the API server says to an eviction: a budget keeps the pod (429, with the budget as the
-/// cause), or two do (500).
+/// Whether the object itself was not found, as opposed to its namespace.
+fn is_object_missing(status: &Status) -> bool {
+    status.is_not_found() && !status.message.contains("namespaces")
+}
+
+fn violates_cluster_policy(status: &Status) -> bool {
+    CLUSTER_POLICY_MESSAGES.iter().any(|part| status.message.contains(part))
+}
+
+/// Whether the status blames the object. A server that is overloaded, is stopping or no longer
+/// accepts our credentials says nothing about the object. Neither does a concurrent change.
+fn is_object_at_fault(status: &Status) -> bool {
+    let is_client_error = (400..500).contains(&status.code);
+    is_client_error && !matches!(status.code, UNAUTHORIZED | CONFLICT | TOO_MANY_REQUESTS)
+}
+
+/// Returns a function for `map_err` that classifies a failed eviction: the pod is missing, a
+/// PodDisruptionBudget blocks the eviction, or the cluster is at fault.
 pub(super) fn kept(pod: &ObjectKey, names: &Names) -> impl FnOnce(kube::Error) -> TargetError {
     move |error| match error {
         kube::Error::Api(status) if status.is_not_found() => TargetError::Missing(pod.to_string()),
         kube::Error::Api(status) if is_of_a_budget(&status) => {
-            let causes = status
-                .details
-                .iter()
-                .flat_map(|details| &details.causes)
-                .map(|cause| cause.message.as_str());
-            let reason =
-                [status.message.as_str()].into_iter().chain(causes).collect::<Vec<_>>().join(" ");
-            TargetError::Kept { pod: pod.clone(), reason: names.words(&reason) }
+            let reason = names.words(&message_with_causes(&status));
+            TargetError::Kept { pod: pod.clone(), reason }
         }
         error => broken(format!("evicting {pod}"), error),
     }
 }
 
-/// An overloaded server says 429 as well, of no budget.
+fn message_with_causes(status: &Status) -> String {
+    let mut messages = vec![status.message.as_str()];
+    if let Some(details) = &status.details {
+        messages.extend(details.causes.iter().map(|cause| cause.message.as_str()));
+    }
+    messages.join(" ")
+}
+
+/// Whether a PodDisruptionBudget blocked an eviction.
+///
+/// One budget gives 429 with the budget as the cause, and two budgets give 500. The code alone is
+/// not enough, because an overloaded server answers 429 too.
 pub(super) fn is_of_a_budget(status: &Status) -> bool {
-    let causes = status.details.iter().flat_map(|details| &details.causes);
-    causes.map(|cause| cause.reason.as_str()).any(|reason| reason == "DisruptionBudget")
+    let mut causes = status.details.iter().flat_map(|details| &details.causes);
+    causes.any(|cause| cause.reason == "DisruptionBudget")
         || status.message.contains("PodDisruptionBudget")
 }
 
-/// What is not there any more is as good as deleted.
-pub(super) fn gone<T>(deleted: kube::Result<T>) -> kube::Result<()> {
-    match deleted {
+/// Treats a request as successful if it failed because the object no longer exists. A conflict
+/// counts too: a deletion by uid gets it when another object has taken the name.
+pub(super) fn gone<T>(response: kube::Result<T>) -> kube::Result<()> {
+    match response {
         Err(kube::Error::Api(status)) if status.is_not_found() || status.is_conflict() => Ok(()),
         other => other.map(drop),
     }
 }
 
-/// Whether a kind's objects cannot be ours, since they could not be listed: a user that may not see
-/// such objects has not made any, and a kind that is gone took them with it.
+/// Whether a failure to list a kind shows that none of its objects are ours.
+///
+/// A user who may not list such objects has not created any, and a kind that was removed took its
+/// objects with it.
 pub(super) fn holds_nothing_of_ours(error: &kube::Error) -> bool {
-    matches!(error, kube::Error::Api(status) if status.is_forbidden() || status.is_not_found() || status.code == 405)
+    let kube::Error::Api(status) = error else { return false };
+    status.is_forbidden() || status.is_not_found() || status.code == METHOD_NOT_ALLOWED
 }
 
 #[cfg(test)]

@@ -1,5 +1,8 @@
-//! Which images the cluster can run. To a cluster of ours they are brought; elsewhere each is tried
-//! once a run, by a pod that needs nothing of the image but its being there.
+//! Finds out which images the cluster can run.
+//!
+//! If the run created the cluster, images are imported into its nodes. Some are replaced by a
+//! stand-in, which is an image built from programs of this machine. On an existing cluster, each
+//! image is tried once per run with a probe pod.
 
 use super::{
     cluster::Cluster,
@@ -11,7 +14,7 @@ use crate::{
     manifest::{ImageRef, Object, Place, compose::BuiltImage},
     targets::{
         Applied, Capability, TargetError, Unsupported,
-        image::{Programs, is_without_registries},
+        image::{Image, Programs, is_without_registries},
         status::{ContainerState, ContainerStatus, container_spec},
     },
 };
@@ -21,98 +24,137 @@ use std::{
     time::Duration,
 };
 
-/// A registry may be far away.
-const PULL: Duration = Duration::from_secs(180);
+/// Long enough for a slow registry.
+const PULL_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The number of hash digits in the name of a probe pod.
+const NAME_HASH_LENGTH: usize = 12;
+
+/// Whether the cluster can run an image. `Ok` holds the name of our fixture if one runs in the
+/// image's place, and `Err` holds the reason why the image is unavailable.
+pub(super) type ImageAvailability = Result<Option<&'static str>, String>;
 
 impl Cluster {
-    /// Whether the cluster can run the image, pulled as the container asks for it, and which
-    /// fixture of ours stands for it there; the inner error is the reason why not.
+    /// Checks whether the cluster can run the image with this pull policy. The answer is cached for
+    /// the run.
     pub(super) async fn has_image(
         &self,
         image: &str,
         policy: &str,
-    ) -> Result<Result<Option<&'static str>, String>, TargetError> {
-        // Who brings images himself does not leave it to the policy whether they are there.
+    ) -> Result<ImageAvailability, TargetError> {
+        // The pull policy makes no difference if the run imports the images itself.
         let policy = if self.given.nodes.is_some() { "" } else { policy };
-        let cell = {
-            let mut known = self.images.lock().unwrap_or_else(PoisonError::into_inner);
-            Arc::clone(known.entry((image.to_owned(), policy.to_owned())).or_default())
+        let cached = {
+            let mut checks = self.images.lock().unwrap_or_else(PoisonError::into_inner);
+            Arc::clone(checks.entry((image.to_owned(), policy.to_owned())).or_default())
         };
-        cell.get_or_try_init(|| self.find_image(image, policy)).await.cloned()
+        cached.get_or_try_init(|| self.find_image(image, policy)).await.cloned()
     }
 
     async fn find_image(
         &self,
         image: &str,
         policy: &str,
-    ) -> Result<Result<Option<&'static str>, String>, TargetError> {
-        if self.given.nodes.is_none() {
-            let tried = match built_image(image, &self.programs) {
-                Some(built) => self
-                    .try_image(&built.name(), policy)
-                    .await?
-                    .map_err(|reason| format!("{reason}; {}", built.remedy())),
-                None => self.try_image(image, policy).await?,
-            };
-            return Ok(tried.map(|()| None));
+    ) -> Result<ImageAvailability, TargetError> {
+        if self.given.nodes.is_some() {
+            return self.import_image_or_stand_in(image, policy).await;
         }
-        // A published image is pulled first.
-        let stand_in = self.programs.image(image).ok().filter(|_| !Programs::is_published(image));
-        let fixture = stand_in.as_ref().and_then(|stand_in| stand_in.fixture);
-        let failed = |error| broken(format!("bringing image {image} to the cluster"), error);
-        if fixture.is_some()
-            && self.programs.may_be_own_server(image)
-            && self.source.bring(image, None).await.map_err(failed)?.is_ok()
-        {
-            return Ok(Ok(None));
-        }
-        if let Some(server) = fixture.filter(|_| !cfg!(target_os = "linux")) {
-            return Ok(Err(format!(
-                "the example server {server} runs on a cluster only if this machine runs Linux; \
-                 use `--target docker`"
-            )));
-        }
-        // An archive cannot carry a digest as its name, so the nodes must pull it.
-        if stand_in.is_none() && ImageRef::parse(image).digest.is_some() {
-            if let Err(reason) = self.source.bring(image, None).await.map_err(failed)? {
-                return Ok(Err(reason));
+
+        let pulled = match built_image(image, &self.programs) {
+            Some(built) => {
+                let pulled = self.probe_image(&built.name(), policy).await?;
+                pulled.map_err(|reason| format!("{reason}; {}", built.remedy()))
             }
-            return Ok(self.try_image(image, policy).await?.map(|()| None));
-        }
-        let brought = self.source.bring(image, stand_in).await.map_err(failed)?;
-        // On a cluster, no other version of Redis stands in.
-        if brought.is_err()
-            && is_without_registries()
-            && cfg!(target_os = "linux")
-            && self.programs.replacement(image).is_none()
-            && let Ok(stand_in) = self.programs.image(image)
-        {
-            self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).push(image.to_owned());
-            return Ok(self
-                .source
-                .bring(image, Some(stand_in))
-                .await
-                .map_err(failed)?
-                .map(|()| None));
-        }
-        if brought.is_ok()
-            && Programs::is_published(image)
-            && self.source.has_stand_in(image).await.map_err(failed)?
-        {
-            self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).push(image.to_owned());
-        }
-        Ok(brought.map(|()| fixture))
+            None => self.probe_image(image, policy).await?,
+        };
+        Ok(pulled.map(|()| None))
     }
 
-    /// Records whether the nodes have the image itself or a stand-in. Of an existing cluster that
-    /// is unknown.
+    /// Makes an image available on the nodes of a cluster that the run created.
+    async fn import_image_or_stand_in(
+        &self,
+        image: &str,
+        policy: &str,
+    ) -> Result<ImageAvailability, TargetError> {
+        // A published image is pulled first, even if it has a stand-in.
+        let stand_in = match self.programs.image(image) {
+            Ok(stand_in) if !Programs::is_published(image) => Some(stand_in),
+            _ => None,
+        };
+        let fixture = stand_in.as_ref().and_then(|stand_in| stand_in.fixture);
+
+        if let Some(server) = fixture {
+            // The user's own server may have the same name as one of our examples.
+            if self.programs.may_be_own_server(image)
+                && self.import_image(image, None).await?.is_ok()
+            {
+                return Ok(Ok(None));
+            }
+            if !cfg!(target_os = "linux") {
+                return Ok(Err(format!(
+                    "the example server {server} runs on a cluster only if this machine runs \
+                     Linux; use `--target docker`"
+                )));
+            }
+        }
+
+        // An archive cannot carry a digest as its name, so the nodes must pull such an image.
+        if stand_in.is_none() && ImageRef::parse(image).digest.is_some() {
+            if let Err(reason) = self.import_image(image, None).await? {
+                return Ok(Err(reason));
+            }
+            return Ok(self.probe_image(image, policy).await?.map(|()| None));
+        }
+
+        if let Err(reason) = self.import_image(image, stand_in).await? {
+            let Some(fallback) = self.fallback_stand_in(image) else { return Ok(Err(reason)) };
+            self.remember_stand_in(image);
+            return Ok(self.import_image(image, Some(fallback)).await?.map(|()| None));
+        }
+
+        // Docker itself may have had a stand-in under the published name.
+        if Programs::is_published(image)
+            && self.source.has_stand_in(image).await.map_err(|error| import_error(image, error))?
+        {
+            self.remember_stand_in(image);
+        }
+        Ok(Ok(fixture))
+    }
+
+    /// Imports the stand-in, or else Docker's image of that name, into the nodes. The inner error
+    /// says why Docker cannot get the image.
+    async fn import_image(
+        &self,
+        image: &str,
+        stand_in: Option<Image>,
+    ) -> Result<Result<(), String>, TargetError> {
+        self.source.bring(image, stand_in).await.map_err(|error| import_error(image, error))
+    }
+
+    /// Returns the stand-in for an image that Docker cannot get, or `None` if none may be used.
+    fn fallback_stand_in(&self, image: &str) -> Option<Image> {
+        let may_use_local_programs = is_without_registries() && cfg!(target_os = "linux");
+        // On a cluster, no other version of Redis stands in.
+        if !may_use_local_programs || self.programs.replacement(image).is_some() {
+            return None;
+        }
+        self.programs.image(image).ok()
+    }
+
+    fn remember_stand_in(&self, image: &str) {
+        self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).push(image.to_owned());
+    }
+
+    /// Records whether the nodes have the image itself or a stand-in. On an existing cluster that
+    /// is unknown, so nothing is recorded.
     pub(super) fn record_origin(&self, image: &str, is_fixture: bool, applied: &mut Applied) {
         if self.given.nodes.is_none() {
             return;
         }
+
         let is_configured = !Programs::is_published(image)
-            && self.programs.image(image).is_ok_and(|found| found.fixture.is_none());
-        if is_fixture || is_configured || self.stand_ins().iter().any(|known| known == image) {
+            && self.programs.image(image).is_ok_and(|stand_in| stand_in.fixture.is_none());
+        if is_fixture || is_configured || self.stand_ins().iter().any(|name| name == image) {
             applied.stand_ins.insert(image.to_owned());
             applied.assumed.extend(self.programs.record(image));
         } else {
@@ -120,74 +162,96 @@ impl Cluster {
         }
     }
 
-    /// The published images that were made from programs of this machine.
+    /// Returns the published images that were replaced by programs of this machine.
     pub(crate) fn stand_ins(&self) -> Vec<String> {
         self.stand_ins.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    async fn try_image(
+    /// Starts a pod to see whether a node can get the image. The inner error says why it cannot.
+    async fn probe_image(
         &self,
         image: &str,
         policy: &str,
     ) -> Result<Result<(), String>, TargetError> {
-        let mut container = json!({
-            // What no image holds: that it cannot be started is proof that the image is there.
-            "name": "probe", "image": image, "command": ["/redis-conformance/no-such-program"],
-            "resources": { "requests": { "cpu": "1m", "memory": "1Mi" }, "limits": { "cpu": "100m", "memory": "32Mi" } },
-        });
-        if !policy.is_empty() {
-            container["imagePullPolicy"] = policy.into();
-        }
-        let name = format!(
-            "redis-conformance-image-{}",
-            &Object::made(json!([image, policy]), Place::default()).hash()[..12]
-        );
-        let pod =
-            OurPod::make(self, &self.own_namespace().await?, restricted(&name, NOBODY, container))
-                .await?;
-        let found = pod.met(PULL, &format!("image {image} to be there or not"), judge).await;
+        let manifest = probe_pod_manifest(image, policy);
+        let namespace = self.own_namespace().await?;
+        let pod = OurPod::make(self, &namespace, manifest).await?;
+
+        let condition = format!("image {image} to be there or not");
+        let outcome = pod.met(PULL_TIMEOUT, &condition, pull_outcome).await;
         pod.end().await;
-        found
+        outcome
     }
 }
 
-/// What Compose has built; `None` for another image, or if a program of the config file stands in
-/// for it.
-pub(super) fn built_image(image: &str, programs: &Programs) -> Option<BuiltImage> {
-    BuiltImage::of(image).filter(|_| programs.image(image).is_err())
+fn import_error(image: &str, error: anyhow::Error) -> TargetError {
+    broken(format!("bringing image {image} to the cluster"), error)
 }
 
-/// The first image of a pod whose registry the node does not reach. An operator or a procedure may
-/// name one that the run did not import.
-pub(super) fn out_of_reach(pod: &Value) -> Option<Unsupported> {
-    // A pod that only lacks a sidecar, such as an exporter, can still be judged.
-    if ContainerStatus::lasting(pod)
-        .any(|status| status.is_running() && status.name == pod["spec"]["containers"][0]["name"])
-    {
-        return None;
+/// Returns a pod whose command exists in no image. So nothing of the image runs, and the failure to
+/// start the command proves that the node has the image.
+fn probe_pod_manifest(image: &str, policy: &str) -> Value {
+    let mut container = json!({
+        "name": "probe",
+        "image": image,
+        "command": ["/redis-conformance/no-such-program"],
+        "resources": {
+            "requests": { "cpu": "1m", "memory": "1Mi" },
+            "limits": { "cpu": "100m", "memory": "32Mi" },
+        },
+    });
+    if !policy.is_empty() {
+        container["imagePullPolicy"] = policy.into();
     }
-    let status = ContainerStatus::all(pod).find(ContainerStatus::lacks_registry)?;
-    let image = container_spec(pod, status.name)?["image"].as_str()?;
-    let reason = format!("the cluster cannot reach its registry: {}", status.state);
-    Some(Unsupported { capability: Capability::Program(image.into()), reason })
+
+    let identity = Object::made(json!([image, policy]), Place::default());
+    let name = format!("redis-conformance-image-{}", &identity.hash()[..NAME_HASH_LENGTH]);
+    restricted(&name, NOBODY, container)
 }
 
-/// What the kubelet says to a container whose program is in no image.
-fn judge(pod: &Value) -> Look<Result<(), String>> {
+/// Reads from a probe pod's status whether its image was pulled. The error says why it was not.
+fn pull_outcome(pod: &Value) -> Look<Result<(), String>> {
     if let Some(reason) = without_image(pod) {
         return Look::Ready(Err(reason.to_owned()));
     }
+
     let ContainerState::Waiting { reason, .. } = ContainerStatus::only(pod).state else {
         return Look::Ready(Ok(()));
     };
     match reason {
+        // The kubelet has tried to start the missing command, so it has the image.
         "RunContainerError" | "StartError" | "CreateContainerError" | "CrashLoopBackOff" => {
             Look::Ready(Ok(()))
         }
-        reason => {
-            Look::NotYet(format!("{} {reason}: {}", pod["status"]["phase"], unscheduled(pod)))
-        }
+        _ => Look::NotYet(format!("{} {reason}: {}", pod["status"]["phase"], unscheduled(pod))),
     }
+}
+
+/// Returns the image that Compose builds under this name. Returns `None` for any other image, or if
+/// a program from the config file stands in for it.
+pub(super) fn built_image(image: &str, programs: &Programs) -> Option<BuiltImage> {
+    let built = BuiltImage::of(image)?;
+    if programs.image(image).is_ok() {
+        return None;
+    }
+    Some(built)
+}
+
+/// Reports the pod's first image whose registry the node cannot reach, if there is one. An operator
+/// or a procedure may use an image that the run did not import.
+pub(super) fn out_of_reach(pod: &Value) -> Option<Unsupported> {
+    // A pod that only lacks a sidecar, such as an exporter, can still be judged.
+    let main_name = &pod["spec"]["containers"][0]["name"];
+    let main_container_runs = ContainerStatus::lasting(pod)
+        .any(|status| status.is_running() && status.name == *main_name);
+    if main_container_runs {
+        return None;
+    }
+
+    let status = ContainerStatus::all(pod).find(ContainerStatus::lacks_registry)?;
+    let image = container_spec(pod, status.name)?["image"].as_str()?;
+    let reason = format!("the cluster cannot reach its registry: {}", status.state);
+    Some(Unsupported { capability: Capability::Program(image.into()), reason })
 }
 
 #[cfg(test)]
@@ -237,7 +301,7 @@ mod tests {
         #[case] there: Option<bool>,
     ) {
         let pod = json!({ "status": { "phase": "Pending", "containerStatuses": [{ "state": { state: { "reason": reason, "message": "m" } } }] } });
-        let found = match judge(&pod) {
+        let found = match pull_outcome(&pod) {
             Look::Ready(found) => Some(found.is_ok()),
             Look::NotYet(_) => None,
         };

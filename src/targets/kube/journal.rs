@@ -1,5 +1,8 @@
-//! What must be repaired when a run ends in the middle of a fault: written down before the fault,
-//! taken up by `clean`.
+//! The journal in which a run records how to undo its changes to a cluster.
+//!
+//! A run writes each repair down before it makes the change, and marks it as done afterwards. If
+//! the run is killed in between, `clean` performs the repairs that are still pending. A journal is
+//! a JSON Lines file, and a file lock shows that its run is still alive.
 
 use super::access::Access;
 use crate::{
@@ -12,7 +15,7 @@ use std::{
     collections::BTreeMap,
     env,
     fs::{self, File, TryLockError},
-    io::{self, BufRead as _, BufReader, ErrorKind, Write as _},
+    io::{BufRead as _, BufReader, ErrorKind, Write as _},
     path::{Path, PathBuf},
     process::Stdio,
     sync::{
@@ -22,283 +25,318 @@ use std::{
     time::Duration,
 };
 
-/// A cluster may be being made.
-const COMMAND: Duration = Duration::from_secs(180);
+/// How long to wait for a command that outlived its run. The command may be creating a cluster.
+const ORPHANED_COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// How one thing is repaired.
+/// An action that undoes one change.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub enum Healing {
-    /// Nodes were stopped: start them.
+    /// Start nodes that were stopped.
     StartNodes {
-        /// Docker's names of them, in the order in which they get their addresses back.
+        /// Their container names, in the start order that gives each its old address.
         nodes: Vec<String>,
     },
-    /// A node was asked to take no pods: let it take some again.
+    /// Make a cordoned node schedulable again.
     Uncordon {
-        /// Its name.
+        /// The node's name.
         node: String,
     },
-    /// Links to pods on a node were cut: let packets through again.
+    /// Restore the network links to the pods on a node.
     OpenLinks {
-        /// Its name.
+        /// The node's name.
         node: String,
-        /// The packet filters that cut them.
+        /// The nftables table that cuts the links.
         table: String,
     },
-    /// A storage class was made the default, or not: put the annotation back.
+    /// Restore the annotation that says whether a storage class is the default.
     DefaultClass {
-        /// The class.
+        /// The storage class's name.
         class: String,
-        /// What the annotation said; `None` where there was none.
+        /// The annotation's original value; `None` if it was absent.
         mark: Option<String>,
     },
-    /// A cluster was made: delete it.
+    /// Delete a cluster that the run created.
     DeleteCluster {
         /// `kind` or `k3d`.
         tool: String,
-        /// Its name.
+        /// The cluster's name.
         name: String,
     },
-    /// Objects of a run are on a cluster: delete what carries its label.
+    /// Delete the objects that carry the run's label.
     DeleteObjects {
-        /// How the cluster is reached.
+        /// How to connect to the cluster.
         access: Access,
         /// The value of the label.
         run: String,
-        /// The namespace that was lent to the run, in which everything of it carries the label.
+        /// The namespace of `--namespace`, if any. All of the run's objects in it carry the label.
         lent: Option<String>,
     },
 }
 
+/// One line of a journal. The variant names are part of the file format.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-enum Line {
-    /// The process whose run it is, and when the kernel started it, in its own ticks: numbers are
-    /// given again.
+enum JournalEntry {
+    /// The first line: the run's process id and the start time of that process, in clock ticks. The
+    /// time is needed because process ids are reused.
     Of(u32, u64),
+    /// The repair with this id is pending.
     Owes(u64, Healing),
+    /// The repair with this id is done.
     Healed(u64),
 }
 
-/// The journal of a run that goes on: the process that holds it is alive, which the kernel forgets
-/// in no way of ending. Commands that the run has started and that outlive it hold it as well.
+/// The journal of a running process.
+///
+/// The process holds a lock on the file, which the kernel releases however the process ends.
+/// Commands that the run starts may share the lock, and keep it if they outlive the run.
 #[derive(Debug)]
 pub struct Journal {
     file: Mutex<File>,
     path: PathBuf,
-    next: AtomicU64,
+    next_id: AtomicU64,
 }
 
-/// A debt in the journal.
+/// Identifies a repair in the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Debt(u64);
 
 impl Journal {
-    /// Begins the journal of a run.
+    /// Creates and locks the journal of a run.
     ///
     /// # Errors
-    /// The folder cannot be written.
+    /// The folder for journals cannot be written.
     pub fn begin(run: &str) -> anyhow::Result<Self> {
-        Self::begin_in(&folder()?, run)
+        Self::begin_in(&journal_folder()?, run)
     }
 
     pub(super) fn begin_in(folder: &Path, run: &str) -> anyhow::Result<Self> {
         fs::create_dir_all(folder)
             .with_context(|| format!("{} cannot be made", folder.display()))?;
         let path = folder.join(format!("{run}.jsonl"));
-        let file = File::options().create_new(true).append(true).read(true).open(&path);
-        let file =
-            file.with_context(|| format!("the journal {} cannot be written", path.display()))?;
+        let file = File::options()
+            .create_new(true)
+            .append(true)
+            .read(true)
+            .open(&path)
+            .with_context(|| format!("the journal {} cannot be written", path.display()))?;
         file.try_lock()
             .with_context(|| format!("the journal {} cannot be held", path.display()))?;
-        let journal = Self { file: Mutex::new(file), path, next: AtomicU64::new(0) };
+        let journal = Self { file: Mutex::new(file), path, next_id: AtomicU64::new(0) };
+
         let pid = std::process::id();
-        let then = start_of_process(pid)
+        let start_time = start_of_process(pid)
             .context("the kernel does not tell when this process was started")?;
-        journal.write(&Line::Of(pid, then))?;
+        journal.write(&JournalEntry::Of(pid, start_time))?;
         Ok(journal)
     }
 
-    /// The journal for a command that breaks or makes something: as long as it runs, nobody repairs
-    /// what is written here.
+    /// Returns the locked file as a standard stream for a command that changes or creates
+    /// something. While that command runs, it holds the lock, so `clean` waits for it.
     ///
     /// # Errors
-    /// The kernel gives no second descriptor of the file.
+    /// The file descriptor cannot be duplicated.
     pub(super) fn held(&self) -> anyhow::Result<Stdio> {
         let file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(file.try_clone().with_context(|| format!("{}", self.path.display()))?.into())
+        let duplicate = file.try_clone().with_context(|| format!("{}", self.path.display()))?;
+        Ok(duplicate.into())
     }
 
-    /// Writes down what must be repaired, before it is broken.
+    /// Records a pending repair. Call it before making the change that the repair undoes.
     ///
     /// # Errors
-    /// It is not on the disk, so that nothing may be broken.
+    /// The entry did not reach the disk, so the change must not be made.
     pub fn owes(&self, healing: Healing) -> anyhow::Result<Debt> {
-        let debt = self.next.fetch_add(1, Ordering::Relaxed);
-        self.write(&Line::Owes(debt, healing))?;
-        Ok(Debt(debt))
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        self.write(&JournalEntry::Owes(id, healing))?;
+        Ok(Debt(id))
     }
 
-    /// It is repaired.
+    /// Records that a repair is done.
     ///
     /// # Errors
-    /// It is not on the disk: `clean` would repair it once more, which does no harm.
+    /// The entry did not reach the disk. `clean` would then repeat the repair, which is harmless.
     pub fn healed(&self, debt: Debt) -> anyhow::Result<()> {
-        self.write(&Line::Healed(debt.0))
+        self.write(&JournalEntry::Healed(debt.0))
     }
 
-    fn write(&self, line: &Line) -> anyhow::Result<()> {
-        let mut text = serde_json::to_string(line)?;
-        text.push('\n');
+    fn write(&self, entry: &JournalEntry) -> anyhow::Result<()> {
+        let mut line = serde_json::to_string(entry)?;
+        line.push('\n');
+
         let mut file = self.file.lock().unwrap_or_else(PoisonError::into_inner);
-        file.write_all(text.as_bytes())
+        file.write_all(line.as_bytes())
             .and_then(|()| file.sync_data())
             .with_context(|| format!("{}", self.path.display()))
     }
 
-    /// Ends the journal: nothing is owed any more.
+    /// Removes the journal at the end of the run.
     ///
     /// # Errors
-    /// Something is still owed, or the file cannot be removed.
+    /// A repair is still pending, or the file cannot be removed.
     pub fn end(&self) -> anyhow::Result<()> {
-        let left = debts(&self.path)?;
+        let pending = read_pending_repairs(&self.path)?;
         anyhow::ensure!(
-            left.is_empty(),
+            pending.is_empty(),
             "changes that were not undone: {}; run `redis-conformance clean`",
-            left.len()
+            pending.len()
         );
         fs::remove_file(&self.path).with_context(|| format!("{}", self.path.display()))
     }
 
-    /// Whether nothing is left to repair.
+    /// Whether no repair is pending.
     pub(super) fn is_settled(&self) -> anyhow::Result<bool> {
-        Ok(debts(&self.path)?.is_empty())
+        Ok(read_pending_repairs(&self.path)?.is_empty())
     }
 }
 
-/// The journal of a run that has ended without mending everything.
+/// The journal of a run that ended without cleaning up.
 #[derive(Debug)]
 pub(super) struct Left {
-    /// The journal itself.
     pub(super) path: PathBuf,
-    /// What is owed, the last first: what was broken last is repaired first; or why that cannot be
-    /// read.
+    /// The pending repairs, newest first, which is the order in which to perform them. The error
+    /// says why they cannot be read.
     pub(super) debts: anyhow::Result<Vec<Healing>>,
-    // Held, so that nobody else repairs the same.
+    /// Keeps the file locked, so that no other process performs the same repairs.
     _file: File,
 }
 
-/// Journals whose runs are over. One whose run was killed and has a command at work still is waited
-/// for.
+impl Left {
+    /// Removes the file. Call it when all of its repairs are done.
+    ///
+    /// # Errors
+    /// The file cannot be removed.
+    pub(super) fn forget(self) -> anyhow::Result<()> {
+        fs::remove_file(&self.path).with_context(|| format!("{}", self.path.display()))
+    }
+}
+
+/// Returns the journals of runs that have ended. If a command of a killed run is still running,
+/// this waits for it.
 ///
 /// # Errors
 /// The folder or a file in it cannot be opened.
 pub(super) async fn left() -> anyhow::Result<Vec<Left>> {
-    left_in(&folder()?).await
+    abandoned_in(&journal_folder()?).await
 }
 
-async fn left_in(folder: &Path) -> anyhow::Result<Vec<Left>> {
+async fn abandoned_in(folder: &Path) -> anyhow::Result<Vec<Left>> {
+    let mut abandoned = Vec::new();
+    for path in journal_paths(folder)? {
+        let file = match File::options().read(true).append(true).open(&path) {
+            // Its run has just ended gracefully.
+            Err(error) if error.kind() == ErrorKind::NotFound => continue,
+            opened => {
+                opened.with_context(|| format!("the journal {} cannot be read", path.display()))?
+            }
+        };
+
+        let locked = match file.try_lock() {
+            Ok(()) => Ok(()),
+            Err(TryLockError::WouldBlock) if is_run_alive(&path) => continue,
+            Err(TryLockError::WouldBlock) => wait_for_lock(&file).await,
+            Err(TryLockError::Error(error)) => {
+                Err(anyhow::Error::from(error).context(path.display().to_string()))
+            }
+        };
+
+        // Another process may have performed the repairs and removed the journal in the meantime.
+        if path.exists() {
+            let pending = locked.and_then(|()| read_pending_repairs(&path));
+            abandoned.push(Left { debts: pending, path, _file: file });
+        }
+    }
+    Ok(abandoned)
+}
+
+/// Returns the sorted paths of the journals in a folder, which need not exist.
+fn journal_paths(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let entries = match fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         entries => entries.with_context(|| {
             format!("the journals in {} cannot be looked for", folder.display())
         })?,
     };
-    let mut paths = entries
-        .map(|entry| entry.map(|entry| entry.path()))
-        .collect::<io::Result<Vec<PathBuf>>>()?;
-    paths.retain(|path| path.extension().is_some_and(|extension| extension == "jsonl"));
-    paths.sort();
-    let mut left = Vec::new();
-    for path in paths {
-        let file = match File::options().read(true).append(true).open(&path) {
-            // Its run has just ended in order.
-            Err(error) if error.kind() == ErrorKind::NotFound => continue,
-            file => {
-                file.with_context(|| format!("the journal {} cannot be read", path.display()))?
-            }
-        };
-        let free = match file.try_lock() {
-            Ok(()) => Ok(()),
-            Err(TryLockError::WouldBlock) if lives(&path) => continue,
-            Err(TryLockError::WouldBlock) => {
-                let is_free = || async {
-                    match file.try_lock() {
-                        Ok(()) => Ok(Look::Ready(())),
-                        Err(TryLockError::WouldBlock) => Ok(Look::NotYet("it is at work".into())),
-                        Err(TryLockError::Error(error)) => Err(anyhow::Error::from(error)),
-                    }
-                };
-                Until::within(COMMAND).met("the last command of a killed run to end", is_free).await
-            }
-            Err(TryLockError::Error(error)) => {
-                Err(anyhow::Error::from(error).context(path.display().to_string()))
-            }
-        };
-        // Another process may have repaired it meanwhile.
-        if path.exists() {
-            left.push(Left { debts: free.and_then(|()| debts(&path)), path, _file: file });
+
+    let mut paths = Vec::new();
+    for entry in entries {
+        let path = entry?.path();
+        if path.extension().is_some_and(|extension| extension == "jsonl") {
+            paths.push(path);
         }
     }
-    Ok(left)
+    paths.sort();
+    Ok(paths)
 }
 
-/// Whether the process lives whose run it is; if that is unknown, it counts as alive.
-fn lives(path: &Path) -> bool {
-    let first = File::open(path).ok().and_then(|file| BufReader::new(file).lines().next()?.ok());
-    match first.and_then(|line| serde_json::from_str(&line).ok()) {
-        Some(Line::Of(pid, then)) => start_of_process(pid).is_ok_and(|now| now == then),
-        _ => true,
+/// Locks a journal as soon as the last command of its killed run has ended.
+async fn wait_for_lock(file: &File) -> anyhow::Result<()> {
+    Until::within(ORPHANED_COMMAND_TIMEOUT)
+        .met("the last command of a killed run to end", || async { poll_lock(file) })
+        .await
+}
+
+fn poll_lock(file: &File) -> anyhow::Result<Look<()>> {
+    match file.try_lock() {
+        Ok(()) => Ok(Look::Ready(())),
+        Err(TryLockError::WouldBlock) => Ok(Look::NotYet("it is at work".into())),
+        Err(TryLockError::Error(error)) => Err(error.into()),
     }
 }
 
-/// What a journal owes. Its last line may be half written: then what it speaks of was not begun.
-fn debts(path: &Path) -> anyhow::Result<Vec<Healing>> {
+/// Whether the process that wrote the journal is still running. If the journal does not name the
+/// process, it counts as running.
+fn is_run_alive(path: &Path) -> bool {
+    let Some(JournalEntry::Of(pid, start_time)) = read_first_entry(path) else { return true };
+    start_of_process(pid).is_ok_and(|actual| actual == start_time)
+}
+
+fn read_first_entry(path: &Path) -> Option<JournalEntry> {
+    let file = File::open(path).ok()?;
+    let line = BufReader::new(file).lines().next()?.ok()?;
+    serde_json::from_str(&line).ok()
+}
+
+/// Returns a journal's pending repairs, newest first.
+fn read_pending_repairs(path: &Path) -> anyhow::Result<Vec<Healing>> {
     let file = File::open(path)
         .with_context(|| format!("the journal {} cannot be read", path.display()))?;
-    let mut owed = BTreeMap::new();
+
+    let mut pending = BTreeMap::new();
     for line in BufReader::new(file).split(b'\n') {
         match serde_json::from_slice(&line?) {
-            Ok(Line::Of(..)) => {}
-            Ok(Line::Owes(debt, healing)) => drop(owed.insert(debt, healing)),
-            Ok(Line::Healed(debt)) => drop(owed.remove(&debt)),
+            Ok(JournalEntry::Of(..)) => {}
+            Ok(JournalEntry::Owes(id, action)) => {
+                pending.insert(id, action);
+            }
+            Ok(JournalEntry::Healed(id)) => {
+                pending.remove(&id);
+            }
+            // The last line may be half written. Its change was then never begun.
             Err(error) if error.is_eof() => {}
             Err(error) => {
-                return Err(error).with_context(|| {
-                    format!(
-                        "{} is no journal of this version; remove it if nothing is left of its run",
-                        path.display()
-                    )
-                });
+                return Err(error).context(format!(
+                    "{} is no journal of this version; remove it if nothing is left of its run",
+                    path.display()
+                ));
             }
         }
     }
-    Ok(owed.into_values().rev().collect())
+    Ok(pending.into_values().rev().collect())
 }
 
-/// `$XDG_STATE_HOME/redis-conformance/journals`.
-fn folder() -> anyhow::Result<PathBuf> {
-    let state = env::var_os("XDG_STATE_HOME").filter(|path| !path.is_empty()).map(PathBuf::from);
-    let home = || {
-        env::var_os("HOME")
-            .filter(|path| !path.is_empty())
-            .map(|home| PathBuf::from(home).join(".local/state"))
-    };
-    let state = state
-        .or_else(home)
+/// Returns `$XDG_STATE_HOME/redis-conformance/journals`.
+fn journal_folder() -> anyhow::Result<PathBuf> {
+    let state_home = path_from_env("XDG_STATE_HOME")
+        .or_else(|| path_from_env("HOME").map(|home| home.join(".local/state")))
         .context("neither XDG_STATE_HOME nor HOME says where the journal of faults may be kept")?;
-    Ok(state.join("redis-conformance/journals"))
+    Ok(state_home.join("redis-conformance/journals"))
 }
 
-impl Left {
-    /// The file goes when everything in it is repaired.
-    ///
-    /// # Errors
-    /// It cannot be removed.
-    pub(super) fn forget(self) -> anyhow::Result<()> {
-        fs::remove_file(&self.path).with_context(|| format!("{}", self.path.display()))
-    }
+/// Returns the path in an environment variable, or `None` if the variable is unset or empty.
+fn path_from_env(variable: &str) -> Option<PathBuf> {
+    env::var_os(variable).filter(|path| !path.is_empty()).map(PathBuf::from)
 }
 
 #[cfg(test)]
@@ -320,14 +358,14 @@ mod tests {
         journal.owes(start("c")).expect("written");
         journal.healed(first).expect("written");
         assert!(
-            left_in(folder.path()).await.expect("readable").is_empty(),
+            abandoned_in(folder.path()).await.expect("readable").is_empty(),
             "whoever holds it lives"
         );
         drop(journal);
         // Whatever another test starts has our descriptors for the moment between its fork and its
         // exec.
         let seen = || async {
-            let left = left_in(folder.path()).await?;
+            let left = abandoned_in(folder.path()).await?;
             Ok::<_, anyhow::Error>(if left.is_empty() {
                 Look::NotYet("nothing".into())
             } else {
@@ -343,7 +381,7 @@ mod tests {
         for left in left {
             left.forget().expect("removed");
         }
-        assert!(left_in(folder.path()).await.expect("readable").is_empty());
+        assert!(abandoned_in(folder.path()).await.expect("readable").is_empty());
     }
 
     #[tokio::test]
@@ -355,7 +393,7 @@ mod tests {
         )
         .expect("written");
         fs::write(folder.path().join("s.jsonl"), "something else\n").expect("written");
-        let left = left_in(folder.path()).await.expect("readable");
+        let left = abandoned_in(folder.path()).await.expect("readable");
         assert_eq!(left[0].debts.as_ref().expect("readable"), &[start("a")]);
         assert!(left[1].debts.as_ref().expect_err("foreign").to_string().contains("s.jsonl"));
     }
@@ -367,7 +405,7 @@ mod tests {
             table: "redis-conformance-121f-7".into(),
         };
         let line = r#"{"owes":[0,{"open-links":{"node":"kind-worker","table":"redis-conformance-121f-7"}}]}"#;
-        assert_eq!(serde_json::to_string(&Line::Owes(0, healing)).expect("JSON"), line);
+        assert_eq!(serde_json::to_string(&JournalEntry::Owes(0, healing)).expect("JSON"), line);
     }
 
     #[test]
@@ -397,12 +435,12 @@ mod tests {
         let mut command =
             Command::new("tail").args(["-f", "/dev/null"]).stdin(file).spawn().expect("starts");
         assert!(
-            timeout(Duration::from_millis(300), left_in(folder.path())).await.is_err(),
+            timeout(Duration::from_millis(300), abandoned_in(folder.path())).await.is_err(),
             "its command is at work"
         );
         command.kill().expect("killed");
         command.wait().expect("ended");
-        let left = left_in(folder.path()).await.expect("readable");
+        let left = abandoned_in(folder.path()).await.expect("readable");
         assert_eq!(left[0].debts.as_ref().expect("readable"), &[start("a")]);
     }
 }

@@ -1,4 +1,6 @@
-//! Which kinds the API server serves, under which group and version, and the way to their objects.
+//! The kinds of object that the API server serves, as found by API discovery.
+//!
+//! Objects are handled untyped, so every request starts by looking up its kind here.
 
 use kube::{
     Api, Client,
@@ -7,20 +9,21 @@ use kube::{
     discovery::{ApiCapabilities, Discovery, Scope, verbs},
 };
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::OnceLock};
 
-/// A kind that is served.
+/// One kind, in one API version, with a client for its objects.
 #[derive(Clone)]
 pub(super) struct Kind {
     client: Client,
     pub(super) resource: ApiResource,
     pub(super) namespaced: bool,
-    /// Its objects can be listed and deleted, which those cannot that only answer a question.
-    kept: bool,
+    /// Whether its objects can be listed and deleted. That is false for kinds that only answer a
+    /// question, such as `TokenReview`.
+    is_stored: bool,
 }
 
 impl Kind {
-    /// The API of its objects in a namespace of the cluster, or of a kind that is in none.
+    /// Returns the API for its objects in a namespace. A cluster-scoped kind ignores `namespace`.
     pub(super) fn api(&self, namespace: &str) -> Api<DynamicObject> {
         if self.namespaced {
             Api::namespaced_with(self.client.clone(), namespace, &self.resource)
@@ -33,16 +36,17 @@ impl Kind {
         Api::all_with(self.client.clone(), &self.resource)
     }
 
-    /// Makes an object; one of its name that is there already is the same.
+    /// Creates an object. If one of that name exists, it is assumed to be the same.
     pub(super) async fn make(&self, namespace: &str, object: Value) -> anyhow::Result<()> {
         let object = serde_json::from_value(object)?;
         match self.api(namespace).create(&PostParams::default(), &object).await {
+            Ok(_) => Ok(()),
             Err(kube::Error::Api(status)) if status.is_already_exists() => Ok(()),
-            made => Ok(made.map(drop)?),
+            Err(error) => Err(error.into()),
         }
     }
 
-    /// An object as JSON; the items of a list do not name their kind.
+    /// Converts an object to JSON. It adds `apiVersion` and `kind`, which the items of a list lack.
     pub(super) fn json(&self, object: &DynamicObject) -> Value {
         let mut json = serde_json::to_value(object).unwrap_or_default();
         json["apiVersion"] = self.resource.api_version.as_str().into();
@@ -51,85 +55,98 @@ impl Kind {
     }
 }
 
-/// All of them.
+/// All kinds that the API server serves.
 #[derive(Default)]
 pub(super) struct Kinds {
-    /// Each in the version that its group prefers, the core group first, so that an `Event` is the
-    /// usual one.
+    /// Each kind in the version that its group prefers. The core group comes first, so that a
+    /// lookup of `Event` finds the usual one.
     preferred: Vec<Kind>,
-    /// By `apiVersion` and name.
+    /// Every served version, by `apiVersion` and kind name.
     by_version: BTreeMap<(String, String), Kind>,
-    /// Each kind of each group once, those included whose name another group has as well:
+    /// Each kind of each group once, even if another group uses the same name. In a lookup by name,
     /// OpenShift's Role hides the one of RBAC.
-    of_groups: Vec<Kind>,
-    /// What is served since an operator was installed.
-    later: std::sync::OnceLock<Box<Self>>,
+    once_per_group: Vec<Kind>,
+    /// The result of a later discovery, after an operator was installed. It replaces this one.
+    newer: OnceLock<Box<Self>>,
 }
 
 impl Kinds {
-    /// Asks the API server.
+    /// Asks the API server which kinds it serves.
     pub(super) async fn discover(client: &Client) -> kube::Result<Self> {
         let discovery = Discovery::new(client.clone()).run_aggregated().await?;
-        let kind = |(resource, capabilities): (ApiResource, ApiCapabilities)| Kind {
-            client: client.clone(),
-            namespaced: capabilities.scope == Scope::Namespaced,
-            kept: [verbs::LIST, verbs::DELETE]
-                .into_iter()
-                .all(|verb| capabilities.supports_operation(verb)),
-            resource,
-        };
+
         let mut kinds = Self::default();
         for group in discovery.groups_alphabetical() {
-            kinds.preferred.extend(group.recommended_resources().into_iter().map(kind));
-            kinds.of_groups.extend(group.resources_by_stability().into_iter().map(kind));
-            for served in
-                group.versions().flat_map(|version| group.versioned_resources(version)).map(kind)
-            {
-                kinds.by_version.insert(
-                    (served.resource.api_version.clone(), served.resource.kind.clone()),
-                    served,
-                );
+            kinds.preferred.extend(to_kinds(client, group.recommended_resources()));
+            kinds.once_per_group.extend(to_kinds(client, group.resources_by_stability()));
+            for version in group.versions() {
+                for kind in to_kinds(client, group.versioned_resources(version)) {
+                    let key = (kind.resource.api_version.clone(), kind.resource.kind.clone());
+                    kinds.by_version.insert(key, kind);
+                }
             }
         }
         Ok(kinds)
     }
 
+    /// Repeats the discovery, so that later lookups find newly installed custom resources.
     pub(super) async fn discover_again(&self, client: &Client) -> kube::Result<()> {
         let kinds = Self::discover(client).await?;
-        self.latest().later.get_or_init(|| Box::new(kinds));
+        self.latest().newer.get_or_init(|| Box::new(kinds));
         Ok(())
     }
 
     fn latest(&self) -> &Self {
-        self.later.get().map_or(self, |later| later.latest())
+        match self.newer.get() {
+            Some(newer) => newer.latest(),
+            None => self,
+        }
     }
 
-    /// The kind of that name; `None` where it is not served.
+    /// Returns the kind of this name in its preferred version, or `None` if it is not served.
     pub(super) fn named(&self, kind: &str) -> Option<&Kind> {
         self.latest().preferred.iter().find(|served| served.resource.kind == kind)
     }
 
-    /// Those whose objects live in namespaces, each in one version.
+    /// Returns the namespaced kinds that can be listed and deleted, each in one version.
     pub(super) fn in_namespaces(&self) -> impl Iterator<Item = &Kind> {
-        self.latest().of_groups.iter().filter(|kind| kind.namespaced && kind.kept)
+        self.latest().once_per_group.iter().filter(|kind| kind.namespaced && kind.is_stored)
     }
 
-    /// Those whose objects live in none.
+    /// Returns the cluster-scoped kinds that can be listed and deleted, each in one version.
     pub(super) fn in_no_namespace(&self) -> impl Iterator<Item = &Kind> {
-        self.latest().of_groups.iter().filter(|kind| !kind.namespaced && kind.kept)
+        self.latest().once_per_group.iter().filter(|kind| !kind.namespaced && kind.is_stored)
     }
 
-    /// The kind of an object; `None` where it is not served in its version.
+    /// Returns an object's kind, or `None` if it is not served in the object's `apiVersion`.
     pub(super) fn of(&self, object: &Value) -> Option<&Kind> {
         let text = |field: &str| object[field].as_str().unwrap_or_default().to_owned();
         self.latest().by_version.get(&(text("apiVersion"), text("kind")))
     }
 
-    /// Whether the group is served at all, in whatever version.
+    /// Whether the API group of `api_version` is served in any version.
     pub(super) fn has_group(&self, api_version: &str) -> bool {
-        let group = |version: &str| {
-            version.parse::<GroupVersion>().map(|parsed| parsed.group).unwrap_or_default()
-        };
-        self.latest().by_version.keys().any(|(version, _)| group(version) == group(api_version))
+        let group = api_group(api_version);
+        self.latest()
+            .by_version
+            .keys()
+            .any(|(served_version, _)| api_group(served_version) == group)
     }
+}
+
+/// Converts the entries of a discovery response.
+fn to_kinds(client: &Client, resources: Vec<(ApiResource, ApiCapabilities)>) -> Vec<Kind> {
+    let mut kinds = Vec::new();
+    for (resource, capabilities) in resources {
+        let namespaced = capabilities.scope == Scope::Namespaced;
+        let is_stored = capabilities.supports_operation(verbs::LIST)
+            && capabilities.supports_operation(verbs::DELETE);
+        kinds.push(Kind { client: client.clone(), resource, namespaced, is_stored });
+    }
+    kinds
+}
+
+/// Returns `apps` for `apps/v1`, and an empty string for the core group.
+fn api_group(api_version: &str) -> String {
+    api_version.parse::<GroupVersion>().map(|parsed| parsed.group).unwrap_or_default()
 }

@@ -1,5 +1,8 @@
-//! The one namespace that a run was lent, where it may make none: taken while nobody's work is in
-//! it, and left as it was.
+//! Runs inside an existing namespace (`--namespace`), for users who may not create namespaces.
+//!
+//! The namespace must be empty at the start. A ConfigMap serves as a lock, so that only one run
+//! uses it at a time. The namespace cannot be deleted afterwards, so the run's objects are deleted
+//! one by one.
 
 use super::{
     error::{gone, holds_nothing_of_ours},
@@ -12,6 +15,7 @@ use crate::{
     manifest::json,
 };
 use anyhow::{Context as _, bail};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{
     Api,
     api::{DeleteParams, ListParams, PostParams, Preconditions},
@@ -20,10 +24,12 @@ use kube::{
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, time::Duration};
 
-/// The object by which one run at a time has the namespace.
-const MARK: &str = "redis-conformance";
-/// Kinds whose objects belong to the user, or decide what a run finds.
-const WORK: &[&str] = &[
+/// The name of the ConfigMap that locks the namespace for one run.
+const LOCK_NAME: &str = "redis-conformance";
+
+/// The kinds that the namespace must not contain at the start. Such objects are a user's work, or
+/// would change the run's results.
+const KINDS_THAT_MUST_BE_ABSENT: &[&str] = &[
     "CronJob",
     "DaemonSet",
     "Deployment",
@@ -34,25 +40,52 @@ const WORK: &[&str] = &[
     "PodDisruptionBudget",
     "StatefulSet",
 ];
-/// Kinds whose objects make others or hold them, each after those that make it.
-const MAKERS: &[&str] =
-    &["CronJob", "DaemonSet", "Deployment", "StatefulSet", "ReplicaSet", "Job", "Pod"];
-/// Nothing in a pod is needed any more. With no grace at all it would be gone for the API server
-/// while its containers still run, and meet the next scenario, which has the same names.
-const GRACE: u32 = 1;
-/// Until what was made is gone: its claims, and what a loaded machine adds.
-const GONE: Duration = Duration::from_secs(180);
-/// The API server answers some dozens of requests.
-const ANSWERS: Duration = Duration::from_secs(60);
 
-/// A namespace that was lent.
+/// How many objects the error about a namespace that is not empty names.
+const MAX_LISTED_OBJECTS: usize = 3;
+
+/// The kinds that create other objects or keep them in use. Each comes after the kinds that own it.
+const WORKLOAD_KINDS: &[&str] =
+    &["CronJob", "DaemonSet", "Deployment", "StatefulSet", "ReplicaSet", "Job", "Pod"];
+
+/// Pods need not stop gracefully, but the grace period must not be zero. The API server would then
+/// forget a pod whose containers still run, and these would meet the next scenario, which uses the
+/// same names.
+const GRACE_SECONDS: u32 = 1;
+
+/// How long deleted objects may take to disappear, including claims and on a busy machine.
+const TERMINATION_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// How long the API server may take for the few dozen requests of one deletion phase.
+const REQUESTS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The existing namespace that `--namespace` names.
 #[derive(Clone, Copy)]
 pub(super) struct Lent<'a> {
     pub(super) kinds: &'a Kinds,
     pub(super) namespace: &'a str,
 }
 
-/// An object that was asked to terminate.
+/// The two steps in which the namespace is emptied.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum DeletionPhase {
+    /// Deletes the objects of [`WORKLOAD_KINDS`].
+    Workloads,
+    /// Deletes the objects of all other kinds.
+    Remainder,
+}
+
+impl DeletionPhase {
+    fn for_kind(kind: &Kind) -> Self {
+        if WORKLOAD_KINDS.contains(&kind.resource.kind.as_str()) {
+            Self::Workloads
+        } else {
+            Self::Remainder
+        }
+    }
+}
+
+/// An object that is expected to disappear, because it or its owner was deleted.
 struct Terminating<'a> {
     kind: &'a Kind,
     name: String,
@@ -60,157 +93,186 @@ struct Terminating<'a> {
 }
 
 impl<'a> Lent<'a> {
-    fn marks(&self) -> anyhow::Result<Api<DynamicObject>> {
-        Ok(self
-            .kinds
-            .named("ConfigMap")
-            .context("the cluster serves no ConfigMaps")?
-            .api(self.namespace))
+    fn config_maps(&self) -> anyhow::Result<Api<DynamicObject>> {
+        let kind = self.kinds.named("ConfigMap").context("the cluster serves no ConfigMaps")?;
+        Ok(kind.api(self.namespace))
     }
 
-    /// Takes the namespace for a run, which from then on may break everything in it.
+    /// Claims the namespace for a run, which may then break anything in it.
     ///
     /// # Errors
-    /// There is none of that name, another run has it, or it is not empty.
+    /// The namespace does not exist, another run is using it, or it is not empty.
     pub(super) async fn take(&self, run: &str) -> anyhow::Result<()> {
+        self.create_lock(run).await?;
+        self.check_empty().await
+    }
+
+    async fn create_lock(&self, run: &str) -> anyhow::Result<()> {
         let namespace = self.namespace;
-        let mark: DynamicObject = serde_json::from_value(json!({
-            "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": MARK, "labels": { RUN_LABEL: run } },
-            "data": { "README": "A run of redis-conformance uses this namespace, and removes this at its end." },
+        let readme = "A run of redis-conformance uses this namespace, and removes this at its end.";
+        let lock: DynamicObject = serde_json::from_value(json!({
+            "apiVersion": "v1",
+            "kind": "ConfigMap",
+            "metadata": { "name": LOCK_NAME, "labels": { RUN_LABEL: run } },
+            "data": { "README": readme },
         }))?;
-        let marks = self.marks()?;
-        match marks.create(&PostParams::default(), &mark).await {
-            Ok(_) => {}
+
+        let config_maps = self.config_maps()?;
+        match config_maps.create(&PostParams::default(), &lock).await {
+            Ok(_) => Ok(()),
             Err(kube::Error::Api(status)) if status.is_already_exists() => {
-                let there = marks
-                    .get_opt(MARK)
+                let other_lock = config_maps
+                    .get_opt(LOCK_NAME)
                     .await
                     .with_context(|| format!("asking who uses namespace {namespace}"))?;
-                let labels = there.and_then(|mark| mark.metadata.labels).unwrap_or_default();
-                let whose = labels.get(RUN_LABEL).map_or("an unknown owner", String::as_str);
+                let owner = other_lock.as_ref().and_then(lock_owner).unwrap_or("an unknown owner");
                 bail!(
-                    "namespace {namespace} is in use by run {whose}, as its ConfigMap {MARK} \
+                    "namespace {namespace} is in use by run {owner}, as its ConfigMap {LOCK_NAME} \
                      says; if that run was killed, `redis-conformance clean` removes what it left"
                 );
             }
             Err(error) => {
-                return Err(error).with_context(|| format!("namespace {namespace} cannot be used"));
+                Err(error).with_context(|| format!("namespace {namespace} cannot be used"))
             }
         }
-        let mut work = Vec::new();
-        for kind in WORK.iter().filter_map(|kind| self.kinds.named(kind)) {
-            let there = kind.api(self.namespace).list(&ListParams::default()).await;
-            let there = there.with_context(|| {
-                format!("looking for each {} of namespace {namespace}", kind.resource.kind)
+    }
+
+    async fn check_empty(&self) -> anyhow::Result<()> {
+        let namespace = self.namespace;
+        let mut occupants = Vec::new();
+        for &kind_name in KINDS_THAT_MUST_BE_ABSENT {
+            let Some(kind) = self.kinds.named(kind_name) else { continue };
+            let listed = kind.api(namespace).list(&ListParams::default()).await;
+            let objects = listed.with_context(|| {
+                format!("looking for each {kind_name} of namespace {namespace}")
             })?;
-            work.extend(there.items.into_iter().map(|object| {
-                format!("{} {}", kind.resource.kind, object.metadata.name.unwrap_or_default())
-            }));
+            for object in objects.items {
+                let name = object.metadata.name.unwrap_or_default();
+                occupants.push(format!("{kind_name} {name}"));
+            }
         }
-        let more = work.len().saturating_sub(3);
-        work.truncate(3);
-        if more > 0 {
-            work.push(format!("{more} more"));
+        if occupants.is_empty() {
+            return Ok(());
         }
-        anyhow::ensure!(
-            work.is_empty(),
+
+        let unlisted = occupants.len().saturating_sub(MAX_LISTED_OBJECTS);
+        occupants.truncate(MAX_LISTED_OBJECTS);
+        if unlisted > 0 {
+            occupants.push(format!("{unlisted} more"));
+        }
+        bail!(
             "namespace {namespace} holds {}; a run breaks what it finds: name an empty namespace \
              with --namespace",
-            work.join(", ")
-        );
-        Ok(())
+            occupants.join(", ")
+        )
     }
 
-    /// The run is over: nothing of it is left, and others may have the namespace.
+    /// Deletes a run's objects and then its lock, so that other runs may use the namespace.
     ///
     /// # Errors
-    /// Something of it stays, and so does the mark.
+    /// An object of the run remains. The lock then remains too.
     pub(super) async fn give_back(&self, run: &str) -> anyhow::Result<()> {
         self.empty(&format!("{RUN_LABEL}={run}")).await?;
-        let (marks, doing) =
-            (self.marks()?, || format!("giving namespace {} back", self.namespace));
-        let there = marks.get_opt(MARK).await.with_context(doing)?;
-        match there.filter(|mark| {
-            mark.metadata.labels.iter().flatten().any(|(label, of)| label == RUN_LABEL && of == run)
-        }) {
-            Some(mark) => gone(
-                marks.delete(MARK, &this_one(DeleteParams::default(), mark.metadata.uid)).await,
-            )
-            .with_context(doing),
-            None => Ok(()),
+
+        let config_maps = self.config_maps()?;
+        let doing = || format!("giving namespace {} back", self.namespace);
+        let Some(lock) = config_maps.get_opt(LOCK_NAME).await.with_context(doing)? else {
+            return Ok(());
+        };
+        if lock_owner(&lock) != Some(run) {
+            return Ok(());
         }
+
+        let parameters = require_uid(DeleteParams::default(), lock.metadata.uid);
+        let deleted = config_maps.delete(LOCK_NAME, &parameters).await;
+        gone(deleted).with_context(doing)
     }
 
-    /// Deletes what the labels name, but for the mark, and waits until it is gone.
+    /// Deletes the objects that match a label selector, except the lock, and waits until they are
+    /// gone.
     ///
     /// # Errors
-    /// The API server refuses it, or something stays, with what keeps it; whatever could be deleted
-    /// is.
-    pub(super) async fn empty(&self, labels: &str) -> anyhow::Result<()> {
-        // A StatefulSet at work would recreate a claim that was just deleted.
-        let makers = self.delete(labels, true).await;
-        let others = self.delete(labels, false).await;
-        makers.and(others)
+    /// The API server refuses a request, or an object remains; the error then says what blocks it.
+    /// Everything else is still deleted.
+    pub(super) async fn empty(&self, selector: &str) -> anyhow::Result<()> {
+        // Workloads go first, because a StatefulSet would recreate a claim that was just deleted.
+        let workloads = self.delete_and_wait(selector, DeletionPhase::Workloads).await;
+        let remainder = self.delete_and_wait(selector, DeletionPhase::Remainder).await;
+        workloads.and(remainder)
     }
 
-    /// Deletes makers and what they have made, or all the rest.
-    async fn delete(&self, labels: &str, makers: bool) -> anyhow::Result<()> {
+    async fn delete_and_wait(&self, selector: &str, phase: DeletionPhase) -> anyhow::Result<()> {
         let mut terminating = Vec::new();
-        let is_meant = |kind: &&Kind| MAKERS.contains(&kind.resource.kind.as_str()) == makers;
-        let work = async {
-            let mut done = Ok(());
-            for kind in self.kinds.in_namespaces().filter(is_meant) {
-                // One kind that its server cannot serve keeps nobody from deleting the others.
-                let each = self.delete_each(kind, labels, &mut terminating).await;
-                done =
-                    done.and(each.with_context(|| format!("deleting each {}", kind.resource.kind)));
+        let requests = self.request_deletions(selector, phase, &mut terminating);
+        let condition = "what was made in the namespace to be deleted";
+        let requested = match at_most(REQUESTS_TIMEOUT, condition, requests).await {
+            Some(result) => {
+                result.with_context(|| format!("emptying namespace {}", self.namespace))
             }
-            if makers {
-                done.and(self.end_pods(&mut terminating).await.context("ending pods"))
-            } else {
-                done
-            }
+            None => Err(anyhow::anyhow!(
+                "the API server did not answer within {} s",
+                REQUESTS_TIMEOUT.as_secs()
+            )),
         };
-        let done = match at_most(ANSWERS, "what was made in the namespace to be deleted", work)
-            .await
-        {
-            Some(done) => done.with_context(|| format!("emptying namespace {}", self.namespace)),
-            None => {
-                Err(anyhow::anyhow!("the API server did not answer within {} s", ANSWERS.as_secs()))
+
+        let disappeared = self.wait_until_gone(&terminating).await;
+        requested.and(disappeared)
+    }
+
+    /// Sends the delete requests of one phase, and adds the objects to wait for to `terminating`.
+    ///
+    /// A failure with one kind does not stop the others, and the first error is returned.
+    async fn request_deletions(
+        &self,
+        selector: &str,
+        phase: DeletionPhase,
+        terminating: &mut Vec<Terminating<'a>>,
+    ) -> anyhow::Result<()> {
+        let mut result = Ok(());
+        for kind in self.kinds.in_namespaces() {
+            if DeletionPhase::for_kind(kind) == phase {
+                let deleted = self.delete_each(kind, selector, terminating).await;
+                let doing = || format!("deleting each {}", kind.resource.kind);
+                result = result.and(deleted.with_context(doing));
             }
-        };
-        done.and(self.gone(&terminating).await)
+        }
+
+        if phase == DeletionPhase::Workloads {
+            let deleted = self.delete_owned_pods(terminating).await;
+            result = result.and(deleted.context("ending pods"));
+        }
+        result
     }
 
     async fn delete_each(
         &self,
         kind: &'a Kind,
-        labels: &str,
+        selector: &str,
         terminating: &mut Vec<Terminating<'a>>,
     ) -> kube::Result<()> {
         let api = kind.api(self.namespace);
-        let found = match api.list(&ListParams::default().labels(labels)).await {
+        let objects = match api.list(&ListParams::default().labels(selector)).await {
             Err(error) if holds_nothing_of_ours(&error) => return Ok(()),
-            found => found?.items,
+            listed => listed?.items,
         };
-        for object in found {
-            let (Some(name), Some(uid)) = (object.metadata.name, object.metadata.uid) else {
-                continue;
-            };
-            if kind.resource.kind == "ConfigMap" && name == MARK {
+
+        for object in objects {
+            let Some(name) = object.metadata.name else { continue };
+            let Some(uid) = object.metadata.uid else { continue };
+            if kind.resource.kind == "ConfigMap" && name == LOCK_NAME {
                 continue;
             }
-            // What has an owner goes with it. The owner stays until then, so that its absence
-            // proves that the rest is gone.
+
+            // An object with an owner is deleted with that owner. Foreground deletion keeps the
+            // owner until then, so the owner's absence proves that its dependents are gone.
             if object.metadata.owner_references.is_none_or(|owners| owners.is_empty()) {
-                match gone(
-                    api.delete(&name, &this_one(DeleteParams::foreground(), Some(uid.clone())))
-                        .await,
-                ) {
-                    // Controllers copy labels to what they make, as from a Service to its
-                    // endpoints, and delete it themselves.
+                let parameters = require_uid(DeleteParams::foreground(), Some(uid.clone()));
+                let deleted = api.delete(&name, &parameters).await;
+                match gone(deleted) {
+                    // Controllers copy labels to the objects that they create, as from a Service to
+                    // its Endpoints, and delete those objects themselves.
                     Err(kube::Error::Api(status)) if status.is_forbidden() => {}
-                    deleted => deleted?,
+                    other => other?,
                 }
             }
             terminating.push(Terminating { kind, name, uid });
@@ -218,33 +280,31 @@ impl<'a> Lent<'a> {
         Ok(())
     }
 
-    /// Ends the pods of what was asked to terminate, and those whose maker a scenario has deleted
-    /// itself: they bear no labels.
-    async fn end_pods(&self, terminating: &mut Vec<Terminating<'a>>) -> kube::Result<()> {
-        let mut of_ours: BTreeSet<String> =
-            terminating.iter().map(|terminating| terminating.uid.clone()).collect();
-        let mut there: BTreeSet<String> = BTreeSet::new();
-        for kind in MAKERS.iter().filter_map(|kind| self.kinds.named(kind)) {
-            for object in kind.api(self.namespace).list(&ListParams::default()).await?.items {
-                let (Some(name), Some(uid)) = (object.metadata.name, object.metadata.uid) else {
-                    continue;
-                };
-                let makers = object
-                    .metadata
-                    .owner_references
-                    .iter()
-                    .flatten()
-                    .filter(|owner| MAKERS.contains(&owner.kind.as_str()));
-                for maker in makers {
-                    if of_ours.contains(&maker.uid) || !there.contains(&maker.uid) {
-                        of_ours.insert(uid.clone());
-                    }
+    /// Deletes the pods of terminating workloads, and of workloads that a scenario has deleted
+    /// itself. These pods do not carry our labels, so they are found through their owners.
+    async fn delete_owned_pods(&self, terminating: &mut Vec<Terminating<'a>>) -> kube::Result<()> {
+        let mut our_uids: BTreeSet<String> =
+            terminating.iter().map(|object| object.uid.clone()).collect();
+        let mut existing_uids: BTreeSet<String> = BTreeSet::new();
+
+        // Owners are listed before their dependents, so one pass follows a whole chain, such as
+        // Deployment, ReplicaSet, Pod.
+        for &kind_name in WORKLOAD_KINDS {
+            let Some(kind) = self.kinds.named(kind_name) else { continue };
+            let api = kind.api(self.namespace);
+            for object in api.list(&ListParams::default()).await?.items {
+                let Some(name) = object.metadata.name else { continue };
+                let Some(uid) = object.metadata.uid else { continue };
+                let owners = object.metadata.owner_references.unwrap_or_default();
+                if has_our_or_deleted_owner(&owners, &our_uids, &existing_uids) {
+                    our_uids.insert(uid.clone());
                 }
-                there.insert(uid.clone());
-                if kind.resource.kind == "Pod" && of_ours.contains(&uid) {
-                    let at_once =
-                        this_one(DeleteParams::default().grace_period(GRACE), Some(uid.clone()));
-                    gone(kind.api(self.namespace).delete(&name, &at_once).await)?;
+                existing_uids.insert(uid.clone());
+
+                if kind_name == "Pod" && our_uids.contains(&uid) {
+                    let quickly = DeleteParams::default().grace_period(GRACE_SECONDS);
+                    let parameters = require_uid(quickly, Some(uid.clone()));
+                    gone(api.delete(&name, &parameters).await)?;
                     terminating.push(Terminating { kind, name, uid });
                 }
             }
@@ -252,43 +312,68 @@ impl<'a> Lent<'a> {
         Ok(())
     }
 
-    async fn gone(&self, terminating: &[Terminating<'_>]) -> anyhow::Result<()> {
-        let watch = Watches::default();
-        Until::within(GONE)
-            .on(watch.changes())
-            .met(format!("what was made in namespace {} to be gone", self.namespace), || async {
-                let mut left = Vec::new();
-                for Terminating { kind, name, uid } in terminating {
-                    let object = watch.get(kind, self.namespace, name).await?;
-                    left.extend(
-                        object
-                            .filter(|object| json::text(object, "/metadata/uid") == uid)
-                            .map(|object| kept(&object)),
-                    );
-                }
-                Ok::<_, anyhow::Error>(if left.is_empty() {
-                    Look::Ready(())
-                } else {
-                    Look::NotYet(left.join("; "))
-                })
-            })
+    async fn wait_until_gone(&self, terminating: &[Terminating<'_>]) -> anyhow::Result<()> {
+        let watches = Watches::default();
+        let condition = format!("what was made in namespace {} to be gone", self.namespace);
+        Until::within(TERMINATION_TIMEOUT)
+            .on(watches.changes())
+            .met(condition, || self.poll_gone(&watches, terminating))
             .await
+    }
+
+    async fn poll_gone(
+        &self,
+        watches: &Watches,
+        terminating: &[Terminating<'_>],
+    ) -> anyhow::Result<Look<()>> {
+        let mut remaining = Vec::new();
+        for Terminating { kind, name, uid } in terminating {
+            if let Some(object) = watches.get(kind, self.namespace, name).await?
+                && json::text(&object, "/metadata/uid") == uid
+            {
+                remaining.push(describe_remaining_object(&object));
+            }
+        }
+
+        if remaining.is_empty() {
+            Ok(Look::Ready(()))
+        } else {
+            Ok(Look::NotYet(remaining.join("; ")))
+        }
     }
 }
 
-/// Deletes the object that was seen, and not another of its name.
-fn this_one(parameters: DeleteParams, uid: Option<String>) -> DeleteParams {
+/// Returns the id of the run that created the lock, or `None` if the ConfigMap lacks our label.
+fn lock_owner(lock: &DynamicObject) -> Option<&str> {
+    lock.metadata.labels.as_ref()?.get(RUN_LABEL).map(String::as_str)
+}
+
+/// Whether one of the owners is a workload that is ours or that no longer exists.
+fn has_our_or_deleted_owner(
+    owners: &[OwnerReference],
+    our_uids: &BTreeSet<String>,
+    existing_uids: &BTreeSet<String>,
+) -> bool {
+    owners
+        .iter()
+        .filter(|owner| WORKLOAD_KINDS.contains(&owner.kind.as_str()))
+        .any(|owner| our_uids.contains(&owner.uid) || !existing_uids.contains(&owner.uid))
+}
+
+/// Restricts a deletion to the object with this uid, so that it cannot hit a newer object of the
+/// same name.
+fn require_uid(parameters: DeleteParams, uid: Option<String>) -> DeleteParams {
     parameters.preconditions(Preconditions { uid, resource_version: None })
 }
 
-/// An object that stays, and who has yet to let it go.
-fn kept(object: &Value) -> String {
+/// Describes an object that still exists, and what blocks its deletion.
+fn describe_remaining_object(object: &Value) -> String {
     let finalizers: Vec<&str> =
         json::list(object, "/metadata/finalizers").iter().filter_map(Value::as_str).collect();
-    let by =
+    let blocker =
         if finalizers.is_empty() { "its controller".to_owned() } else { finalizers.join(", ") };
     format!(
-        "{} {} is kept by {by}",
+        "{} {} is kept by {blocker}",
         json::text(object, "/kind"),
         json::text(object, "/metadata/name")
     )

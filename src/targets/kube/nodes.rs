@@ -1,5 +1,7 @@
-//! Nodes that are containers of this machine's Docker, as kind and k3d make them: their power,
-//! packet filters and processes.
+//! Controls the nodes of kind and k3d, which are containers in this machine's Docker.
+//!
+//! Through the `docker` command, it powers nodes off, loads packet filters on them, and sends
+//! signals to the processes of their pods.
 
 use super::{
     error::broken,
@@ -9,26 +11,30 @@ use super::{
 use crate::targets::{Kill, TargetError, links};
 use std::net::Ipv4Addr;
 
-/// The processes of a container, as its node's `/proc` has them. The container's number stands in
-/// the name of each one's cgroup.
-const PROCESSES: &str = r#"grep -ls "$1" /proc/[0-9]*/cgroup | cut -d/ -f3 | while read -r pid; do cat "/proc/$pid/stat" 2>/dev/null; done; true"#;
+/// Prints `/proc/PID/stat` for each process of the container whose id is `$1`. That id is part of
+/// the name of each process's cgroup.
+const LIST_PROCESSES_SCRIPT: &str = r#"grep -ls "$1" /proc/[0-9]*/cgroup | cut -d/ -f3 | while read -r pid; do cat "/proc/$pid/stat" 2>/dev/null; done; true"#;
 
-/// Sends a signal to processes, of which some, a probe's say, may have ended since they were seen.
-const SIGNAL_EACH: &str =
+/// Sends the signal `$1` to the process ids that follow. It tolerates a process that has ended
+/// since it was listed, as that of a probe may have.
+const SIGNAL_EACH_SCRIPT: &str =
     r#"signal=$1; shift; for pid; do kill "$signal" "$pid" || [ ! -e "/proc/$pid" ] || exit; done"#;
 
-/// The door to nodes: Docker's own program.
+/// The state in `/proc/PID/stat` of a process that was stopped by a signal.
+const STOPPED_STATE: char = 'T';
+
+/// A handle for controlling the nodes of a cluster that runs in Docker.
 #[derive(Clone, Debug)]
 pub struct Nodes {
     docker: Program,
 }
 
-/// A process, as `/proc/PID/stat` shows it.
+/// The fields of `/proc/PID/stat` that we use.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Process {
+struct ProcessStat {
     pid: u32,
     state: char,
-    /// In clock ticks since the machine's start.
+    /// The start time, in clock ticks since boot.
     started: u64,
 }
 
@@ -37,153 +43,173 @@ impl Nodes {
         Self { docker }
     }
 
-    /// Sends a signal to the main process of a container: the one that was there first.
+    /// Sends a signal to the main process of a container.
     pub(super) async fn signal(
         &self,
         node: &str,
-        container: &str,
-        how: Kill,
+        container_id: &str,
+        kill: Kill,
     ) -> Result<(), TargetError> {
-        let processes = self.processes(node, container).await?;
-        let main = main(&processes).ok_or_else(|| {
-            TargetError::Missing(format!("process of container {container} on {node}"))
-        })?;
-        let signal = match how {
+        let processes = self.processes(node, container_id).await?;
+        let main = main_process(&processes).ok_or_else(|| no_process(node, container_id))?;
+
+        let signal = match kill {
             Kill::Term => "-TERM",
             Kill::Kill => "-KILL",
         };
-        self.within(node, &["kill", signal, &main.pid.to_string()]).await.map(drop)
+        self.run_on_node(node, &["kill", signal, &main.pid.to_string()]).await?;
+        Ok(())
     }
 
-    /// Stops every process of a container, or lets each run on; those that come meanwhile run.
+    /// Stops every process of a container, or continues them if `frozen` is false. A process that
+    /// starts in the meantime keeps running.
     pub(super) async fn hold(
         &self,
         node: &str,
-        container: &str,
-        stop: bool,
+        container_id: &str,
+        frozen: bool,
     ) -> Result<(), TargetError> {
-        let processes = self.processes(node, container).await?;
+        let processes = self.processes(node, container_id).await?;
         if processes.is_empty() {
-            return Err(TargetError::Missing(format!(
-                "process of container {container} on {node}"
-            )));
+            return Err(no_process(node, container_id));
         }
+
+        let signal = if frozen { "-STOP" } else { "-CONT" };
         let pids: Vec<String> = processes.iter().map(|process| process.pid.to_string()).collect();
-        let mut command = vec!["sh", "-c", SIGNAL_EACH, "sh", if stop { "-STOP" } else { "-CONT" }];
+        let mut command = vec!["sh", "-c", SIGNAL_EACH_SCRIPT, "sh", signal];
         command.extend(pids.iter().map(String::as_str));
-        self.within(node, &command).await.map(drop)
+        self.run_on_node(node, &command).await?;
+        Ok(())
     }
 
-    /// Whether the main process of a container is there and stands still.
-    pub(super) async fn is_held(&self, node: &str, container: &str) -> Result<bool, TargetError> {
-        let processes = self.processes(node, container).await?;
-        Ok(main(&processes).is_some_and(|main| main.state == 'T'))
+    /// Whether the main process of a container exists and is stopped.
+    pub(super) async fn is_held(
+        &self,
+        node: &str,
+        container_id: &str,
+    ) -> Result<bool, TargetError> {
+        let processes = self.processes(node, container_id).await?;
+        Ok(main_process(&processes).is_some_and(|main| main.state == STOPPED_STATE))
     }
 
-    /// The nodes by their addresses, the lowest first. Docker gives a container that it starts the
-    /// lowest address that is free: started in this order each gets its own again, as machines do
-    /// that come up, and routes that others have to them stay right.
+    /// Returns the nodes sorted by IP address, lowest first.
+    ///
+    /// Docker gives a starting container the lowest free address. If the nodes are started in this
+    /// order, each gets its old address back, as a real machine would, and routes to it stay valid.
     pub(super) async fn by_address(&self, nodes: &[&str]) -> Result<Vec<String>, TargetError> {
         const FORMAT: &str = "{{.Name}}{{range .NetworkSettings.Networks}} {{.IPAddress}}{{end}}";
-        let printed = self
-            .docker(
-                "asking for the nodes' addresses",
-                &[&["inspect", "--format", FORMAT], nodes].concat(),
-            )
-            .await?;
-        let mut all: Vec<(Option<Ipv4Addr>, String)> = printed.lines().map(addressed).collect();
-        all.sort();
-        Ok(all.into_iter().map(|(_, name)| name).collect())
+
+        let arguments = [&["inspect", "--format", FORMAT], nodes].concat();
+        let output = self.run_docker("asking for the nodes' addresses", &arguments).await?;
+
+        let mut addressed_nodes: Vec<_> = output.lines().map(parse_address_and_name).collect();
+        addressed_nodes.sort();
+        Ok(addressed_nodes.into_iter().map(|(_address, name)| name).collect())
     }
 
-    /// Takes power from nodes: all their processes end at once.
+    /// Powers nodes off: all their processes end at once.
     pub(super) async fn power_off(
         &self,
         nodes: &[&str],
         journal: &Journal,
     ) -> Result<(), TargetError> {
-        self.breaking("taking a node's power", &[&["kill"], nodes].concat(), journal).await
+        let arguments = [&["kill"], nodes].concat();
+        self.run_fault("taking a node's power", &arguments, journal).await
     }
 
-    /// Whether a node can filter packets.
+    /// Whether a node has the `nft` command for filtering packets.
     pub(super) async fn has_filters(&self, node: &str) -> Result<bool, TargetError> {
-        Ok(!self.within(node, &["sh", "-c", "command -v nft || true"]).await?.trim().is_empty())
+        let nft_path = self.run_on_node(node, &["sh", "-c", "command -v nft || true"]).await?;
+        Ok(!nft_path.trim().is_empty())
     }
 
-    /// Loads packet filters on a node.
+    /// Loads nftables rules on a node.
     pub(super) async fn filter(
         &self,
         node: &str,
         rules: &str,
         journal: &Journal,
     ) -> Result<(), TargetError> {
-        self.breaking("cutting links on a node", &["exec", node, "nft", rules], journal).await
+        self.run_fault("cutting links on a node", &["exec", node, "nft", rules], journal).await
     }
 
-    /// Takes a table of them away; one that is gone is no error, and a node that was restarted has
+    /// Removes an nftables table from a node. A missing table is not an error: a restarted node has
     /// none.
     pub(super) async fn unfilter(&self, node: &str, table: &str) -> Result<(), TargetError> {
-        self.within(node, &["nft", &links::no_rules(table)]).await.map(drop)
+        self.run_on_node(node, &["nft", &links::no_rules(table)]).await?;
+        Ok(())
     }
 
-    /// Deletes what a pod has in emptyDirs; its kubelet recreates them when it starts the pod
-    /// again.
-    pub(super) async fn drop_scratch(&self, node: &str, pod: &str) -> Result<(), TargetError> {
-        let directory = format!("/var/lib/kubelet/pods/{pod}/volumes/kubernetes.io~empty-dir");
-        self.within(node, &["rm", "-rf", &directory]).await.map(drop)
+    /// Deletes a pod's emptyDir volumes. The kubelet recreates them when it starts the pod again.
+    pub(super) async fn drop_scratch(&self, node: &str, pod_uid: &str) -> Result<(), TargetError> {
+        let directory = format!("/var/lib/kubelet/pods/{pod_uid}/volumes/kubernetes.io~empty-dir");
+        self.run_on_node(node, &["rm", "-rf", &directory]).await?;
+        Ok(())
     }
 
-    async fn processes(&self, node: &str, container: &str) -> Result<Vec<Process>, TargetError> {
-        let text = self.within(node, &["sh", "-c", PROCESSES, "sh", container]).await?;
-        Ok(text.lines().filter_map(process).collect())
+    async fn processes(
+        &self,
+        node: &str,
+        container_id: &str,
+    ) -> Result<Vec<ProcessStat>, TargetError> {
+        let command = ["sh", "-c", LIST_PROCESSES_SCRIPT, "sh", container_id];
+        let output = self.run_on_node(node, &command).await?;
+        Ok(output.lines().filter_map(parse_stat).collect())
     }
 
-    /// Runs a command on a node.
-    async fn within(&self, node: &str, command: &[&str]) -> Result<String, TargetError> {
-        self.docker("reaching into a node", &[&["exec", node], command].concat()).await
+    async fn run_on_node(&self, node: &str, command: &[&str]) -> Result<String, TargetError> {
+        self.run_docker("reaching into a node", &[&["exec", node], command].concat()).await
     }
 
-    /// Runs a command that breaks something: nobody repairs it before that has ended.
-    async fn breaking(
+    /// Runs a `docker` command that causes a fault. The command holds the journal's lock, so that
+    /// `clean` does not repair the fault before the command has ended.
+    async fn run_fault(
         &self,
         doing: &str,
         arguments: &[&str],
         journal: &Journal,
     ) -> Result<(), TargetError> {
-        let held = journal.held().map_err(|error| broken(doing, error))?;
-        self.docker
-            .run_with(held, arguments, TIMEOUT)
-            .await
-            .map(drop)
-            .map_err(|error| broken(doing, error))
+        let failed = |error: anyhow::Error| broken(doing, error);
+        let journal_lock = journal.held().map_err(failed)?;
+        self.docker.run_with(journal_lock, arguments, TIMEOUT).await.map_err(failed)?;
+        Ok(())
     }
 
-    async fn docker(&self, doing: &str, arguments: &[&str]) -> Result<String, TargetError> {
+    async fn run_docker(&self, doing: &str, arguments: &[&str]) -> Result<String, TargetError> {
         self.docker.run(arguments, TIMEOUT).await.map_err(|error| broken(doing, error))
     }
 }
 
-/// `/kind-worker 172.18.0.3`
-fn addressed(line: &str) -> (Option<Ipv4Addr>, String) {
-    let mut words = line.split_whitespace();
-    let name = words.next().unwrap_or_default().trim_start_matches('/').to_owned();
-    (words.find_map(|word| word.parse().ok()), name)
+fn no_process(node: &str, container_id: &str) -> TargetError {
+    TargetError::Missing(format!("process of container {container_id} on {node}"))
 }
 
-/// The main process of a container: the one that was there first.
-fn main(processes: &[Process]) -> Option<&Process> {
+/// Parses a line such as `/kind-worker 172.18.0.3`. The address comes first in the result, so that
+/// results sort by it.
+fn parse_address_and_name(line: &str) -> (Option<Ipv4Addr>, String) {
+    let mut words = line.split_whitespace();
+    let name = words.next().unwrap_or_default().trim_start_matches('/').to_owned();
+    let address = words.find_map(|word| word.parse().ok());
+    (address, name)
+}
+
+/// Returns the main process of a container, which is its oldest.
+fn main_process(processes: &[ProcessStat]) -> Option<&ProcessStat> {
     processes.iter().min_by_key(|process| (process.started, process.pid))
 }
 
-/// `PID (NAME) STATE …`; the name may hold anything, blanks and brackets too.
-fn process(line: &str) -> Option<Process> {
-    let (before, after) = line.rsplit_once(')')?;
-    let fields: Vec<&str> = after.split_whitespace().collect();
-    Some(Process {
-        pid: before.split_once(' ')?.0.parse().ok()?,
+/// Parses `PID (NAME) STATE …`. The name may contain anything, including spaces and parentheses.
+fn parse_stat(line: &str) -> Option<ProcessStat> {
+    // The start time is the 22nd field of the line, and so the 20th after the name.
+    const START_TIME_INDEX: usize = 19;
+
+    let (pid_and_name, rest) = line.rsplit_once(')')?;
+    let (pid, _name) = pid_and_name.split_once(' ')?;
+    let fields: Vec<&str> = rest.split_whitespace().collect();
+    Some(ProcessStat {
+        pid: pid.parse().ok()?,
         state: fields.first()?.chars().next()?,
-        // The 22nd field of all.
-        started: fields.get(19)?.parse().ok()?,
+        started: fields.get(START_TIME_INDEX)?.parse().ok()?,
     })
 }
 
@@ -194,18 +220,19 @@ mod tests {
     #[test]
     fn a_process_is_read_whatever_its_name() {
         let line = "812 (a (b) c) T 790 812 812 0 -1 4194560 1 0 0 0 0 0 0 0 20 0 5 0 98765 1 2 3";
-        assert_eq!(process(line), Some(Process { pid: 812, state: 'T', started: 98765 }));
-        assert_eq!(process("812 (cut"), None);
+        assert_eq!(parse_stat(line), Some(ProcessStat { pid: 812, state: 'T', started: 98765 }));
+        assert_eq!(parse_stat("812 (cut"), None);
     }
 
     #[test]
     fn nodes_are_reported_with_their_addresses() {
         assert_eq!(
-            addressed("/kind-worker2 172.18.0.10"),
+            parse_address_and_name("/kind-worker2 172.18.0.10"),
             (Some(Ipv4Addr::new(172, 18, 0, 10)), "kind-worker2".into())
         );
-        assert_eq!(addressed("/kind-worker"), (None, "kind-worker".into()));
-        let mut all = [addressed("/b 172.18.0.10"), addressed("/c 172.18.0.9")];
+        assert_eq!(parse_address_and_name("/kind-worker"), (None, "kind-worker".into()));
+        let mut all =
+            [parse_address_and_name("/b 172.18.0.10"), parse_address_and_name("/c 172.18.0.9")];
         all.sort();
         assert_eq!(all[0].1, "c");
     }

@@ -1,4 +1,4 @@
-//! Installs an operator for one run.
+//! Installs a Kubernetes operator and its CustomResourceDefinitions for the duration of one run.
 
 use super::{
     cluster::Cluster,
@@ -21,141 +21,172 @@ use kube::{
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The label of an operator's pods.
-const OPERATOR: &str = "redis-conformance.io/operator";
-const START: Duration = Duration::from_secs(55);
-const POLL: Duration = Duration::from_millis(500);
+/// The label that marks the pods of an installed operator.
+const OPERATOR_LABEL: &str = "redis-conformance.io/operator";
+const START_TIMEOUT: Duration = Duration::from_secs(55);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How many lines are reported from the end of each container's log.
 const LOG_LINES: i64 = 5;
 
 impl Cluster {
-    /// See [`crate::scenario::case::Provider::install_operator`].
+    /// Installs an operator and waits until it is ready. Returns a remark for the user if the
+    /// installation was skipped. Implements [`crate::scenario::case::Provider::install_operator`].
     pub(crate) async fn install_operator(
         &self,
         objects: &[Object],
     ) -> anyhow::Result<Option<String>> {
-        let definitions = || objects.iter().filter(|object| object.kind() == CRD);
-        let first = definitions().next().context("the operator has no CustomResourceDefinition")?;
-        if self.given.nodes.is_none() {
+        let first_crd =
+            crds(objects).next().context("the operator has no CustomResourceDefinition")?;
+
+        let is_existing_cluster = self.given.nodes.is_none();
+        if is_existing_cluster {
             return Ok(Some(format!(
                 "{} and its operator were not installed: an existing cluster uses its own",
-                first.key()
+                first_crd.key()
             )));
         }
-        if let Some(live) = self.kind(CRD)?.api("").get_opt(first.name()).await? {
-            let remark = format!(
+        if let Some(live_crd) = self.kind(CRD)?.api("").get_opt(first_crd.name()).await? {
+            let is_from_this_run = live_crd.labels().get(RUN_LABEL) == Some(&self.run);
+            if is_from_this_run {
+                return Ok(None);
+            }
+            return Ok(Some(format!(
                 "the cluster has {} already, so its operator was not installed",
-                first.key()
-            );
-            return Ok((live.labels().get(RUN_LABEL) != Some(&self.run)).then_some(remark));
+                first_crd.key()
+            )));
         }
+
         let namespace = self.own_namespace().await?;
         pods_can_be_made(self, &namespace).await?;
         for object in objects {
-            self.install(object, &namespace).await.map_err(|error| {
+            self.install_object(object, &namespace).await.map_err(|error| {
                 broken(format!("installing {} ({})", object.key(), object.place), error)
             })?;
         }
-        let served = || async {
-            self.kinds.discover_again(&self.client).await?;
-            let missing = definitions()
-                .find(|crd| self.kinds.named(json::text(&crd.json, "/spec/names/kind")).is_none());
-            anyhow::Ok(missing.map_or(Look::Ready(()), |crd| {
-                Look::NotYet(format!("{} is not served", crd.name()))
-            }))
-        };
-        Until::within(START).every(POLL).met("the operator's kinds", served).await?;
-        if let Err(error) =
-            self.await_operator(objects.iter().filter_map(Workload::of).count()).await
-        {
-            anyhow::bail!(
-                "the operator does not start: {error:#}; its log: {}",
-                self.operator_log().await?.unwrap_or_else(|| "empty".into())
-            );
+
+        Until::within(START_TIMEOUT)
+            .every(POLL_INTERVAL)
+            .met("the operator's kinds", || self.poll_crds_served(objects))
+            .await?;
+
+        let workload_count = objects.iter().filter_map(Workload::of).count();
+        let readiness = Until::within(START_TIMEOUT)
+            .every(POLL_INTERVAL)
+            .met("the operator to be ready", || self.poll_operator_ready(workload_count))
+            .await;
+        if let Err(error) = readiness {
+            let log = self.operator_log().await?.unwrap_or_else(|| "empty".into());
+            anyhow::bail!("the operator does not start: {error:#}; its log: {log}");
         }
         Ok(None)
     }
 
-    /// Creates the object with the run's label, in the run's namespace. Its pods run where no fault
-    /// reaches them.
-    async fn install(&self, object: &Object, namespace: &str) -> anyhow::Result<()> {
+    /// Creates one object of the operator with the run's label, in the run's namespace.
+    async fn install_object(&self, object: &Object, namespace: &str) -> anyhow::Result<()> {
         let kind = self
             .kinds
             .of(&object.json)
             .with_context(|| format!("the cluster does not serve {}", object.api_version()))?;
-        let mut json = object.json.clone();
-        json["metadata"]["namespace"] = kind.namespaced.then_some(namespace).into();
-        json["metadata"]["labels"][RUN_LABEL] = self.run.as_str().into();
-        for subject in json.get_mut("subjects").and_then(Value::as_array_mut).into_iter().flatten()
-        {
-            subject["namespace"] =
-                (subject["kind"] == "ServiceAccount").then_some(namespace).into();
-        }
+
+        let mut manifest = object.json.clone();
+        manifest["metadata"]["namespace"] =
+            if kind.namespaced { Value::from(namespace) } else { Value::Null };
+        manifest["metadata"]["labels"][RUN_LABEL] = self.run.as_str().into();
+        set_subject_namespaces(&mut manifest, namespace);
+
         if let Some(workload) = Workload::of(object) {
-            let mut set = |at: String, value| pointer::set(&mut json, &at, value);
-            for container in workload.containers() {
-                let image = json::text(container.json, "/image");
-                self.has_image(image, "")
-                    .await?
-                    .map_err(|reason| anyhow!("the image {image} is not available: {reason}"))?;
-                set(format!("{}/imagePullPolicy", container.pointer), json!("IfNotPresent"));
-                if self.has_observer {
-                    // That node may run the control plane, which reserves most of a core.
-                    set(format!("{}/resources/requests/cpu", container.pointer), json!("1m"));
-                }
-            }
-            let pod = workload.pod_spec();
-            set(
-                pointer::join(
-                    &format!("{}/metadata/labels", pointer::parent(&pod).unwrap_or_default()),
-                    OPERATOR,
-                ),
-                json!("true"),
-            );
-            set(format!("{pod}/affinity"), Value::Null);
-            set(format!("{pod}/tolerations"), tolerations(self.has_observer));
-            set(
-                format!("{pod}/nodeSelector"),
-                self.has_observer.then(|| json!({ OBSERVER: "true" })).into(),
-            );
+            self.prepare_operator_containers(workload, &mut manifest).await?;
+            self.place_operator_pods(workload, &mut manifest);
         }
-        kind.make(namespace, json).await
+        kind.make(namespace, manifest).await
+    }
+
+    /// Makes the workload's images available, and sets each container's pull policy and CPU
+    /// request in `manifest`.
+    async fn prepare_operator_containers(
+        &self,
+        workload: Workload<'_>,
+        manifest: &mut Value,
+    ) -> anyhow::Result<()> {
+        for container in workload.containers() {
+            let image = json::text(container.json, "/image");
+            self.has_image(image, "")
+                .await?
+                .map_err(|reason| anyhow!("the image {image} is not available: {reason}"))?;
+
+            let pull_policy = format!("{}/imagePullPolicy", container.pointer);
+            pointer::set(manifest, &pull_policy, json!("IfNotPresent"));
+            if self.has_observer {
+                // The observer node may run the control plane, which reserves most of a core.
+                let cpu_request = format!("{}/resources/requests/cpu", container.pointer);
+                pointer::set(manifest, &cpu_request, json!("1m"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Labels the workload's pods in `manifest`, and schedules them on the observer node if there
+    /// is one. Faults do not reach them there.
+    fn place_operator_pods(&self, workload: Workload<'_>, manifest: &mut Value) {
+        let pod_spec = workload.pod_spec();
+        let template = pointer::parent(&pod_spec).unwrap_or_default();
+        let label = pointer::join(&format!("{template}/metadata/labels"), OPERATOR_LABEL);
+        pointer::set(manifest, &label, json!("true"));
+
+        let node_selector =
+            if self.has_observer { json!({ OBSERVER: "true" }) } else { Value::Null };
+        pointer::set(manifest, &format!("{pod_spec}/affinity"), Value::Null);
+        pointer::set(manifest, &format!("{pod_spec}/tolerations"), tolerations(self.has_observer));
+        pointer::set(manifest, &format!("{pod_spec}/nodeSelector"), node_selector);
+    }
+
+    /// Checks whether the API server serves the kinds of all CustomResourceDefinitions in
+    /// `objects`.
+    async fn poll_crds_served(&self, objects: &[Object]) -> anyhow::Result<Look<()>> {
+        self.kinds.discover_again(&self.client).await?;
+        for crd in crds(objects) {
+            let kind = json::text(&crd.json, "/spec/names/kind");
+            if self.kinds.named(kind).is_none() {
+                return Ok(Look::NotYet(format!("{} is not served", crd.name())));
+            }
+        }
+        Ok(Look::Ready(()))
+    }
+
+    /// Checks whether the operator has as many pods as workloads, and all are ready. Fails if a pod
+    /// can never become ready.
+    async fn poll_operator_ready(&self, workload_count: usize) -> anyhow::Result<Look<()>> {
+        let pods = self.operator_pods().await?;
+        for pod in &pods {
+            let main_container = json::text(pod, "/spec/containers/0/name");
+            if let Some(obstacle) = permanent_obstacle(pod, main_container, RESTARTS) {
+                anyhow::bail!(obstacle.words);
+            }
+        }
+
+        if let Some(pod) = pods.iter().find(|pod| !json::holds(pod, "Ready")) {
+            let state = ContainerStatus::only(pod).state;
+            return Ok(Look::NotYet(format!("{} {state}", unscheduled(pod))));
+        }
+        if pods.len() < workload_count {
+            return Ok(Look::NotYet("it has no pod".into()));
+        }
+        Ok(Look::Ready(()))
     }
 
     async fn operator_pods(&self) -> Result<Vec<Value>, TargetError> {
         let kind = self.kind("Pod")?;
+        let namespace = self.own_namespace().await?;
         let pods = kind
-            .api(&self.own_namespace().await?)
-            .list(&ListParams::default().labels(OPERATOR))
-            .await;
-        Ok(pods
-            .map_err(|error| broken("listing the operator's pods", error))?
-            .iter()
-            .map(|pod| kind.json(pod))
-            .collect())
+            .api(&namespace)
+            .list(&ListParams::default().labels(OPERATOR_LABEL))
+            .await
+            .map_err(|error| broken("listing the operator's pods", error))?;
+        Ok(pods.iter().map(|pod| kind.json(pod)).collect())
     }
 
-    async fn await_operator(&self, workloads: usize) -> anyhow::Result<()> {
-        let poll = || async {
-            let pods = self.operator_pods().await?;
-            if let Some(obstacle) = pods.iter().find_map(|pod| {
-                permanent_obstacle(pod, json::text(pod, "/spec/containers/0/name"), RESTARTS)
-            }) {
-                anyhow::bail!(obstacle.words);
-            }
-            Ok(match pods.iter().find(|pod| !json::holds(pod, "Ready")) {
-                Some(pod) => Look::NotYet(format!(
-                    "{} {}",
-                    unscheduled(pod),
-                    ContainerStatus::only(pod).state
-                )),
-                None if pods.len() < workloads => Look::NotYet("it has no pod".into()),
-                None => Look::Ready(()),
-            })
-        };
-        Until::within(START).every(POLL).met("the operator to be ready", poll).await
-    }
-
-    /// See [`crate::scenario::case::Provider::operator_log`].
+    /// Returns the last log lines of all operator containers as one line, or `None` if there are
+    /// none. Implements [`crate::scenario::case::Provider::operator_log`].
     pub(crate) async fn operator_log(&self) -> Result<Option<String>, TargetError> {
         let mut lines = Vec::new();
         for pod in self.operator_pods().await? {
@@ -174,6 +205,24 @@ impl Cluster {
                 lines.extend(log.lines().map(str::to_owned));
             }
         }
+
         Ok((!lines.is_empty()).then(|| lines.join(" / ")))
+    }
+}
+
+fn crds(objects: &[Object]) -> impl Iterator<Item = &Object> {
+    objects.iter().filter(|object| object.kind() == CRD)
+}
+
+/// Moves the service accounts among the subjects of a role binding to `namespace`. Other subjects
+/// get no namespace.
+fn set_subject_namespaces(manifest: &mut Value, namespace: &str) {
+    let Some(subjects) = manifest.get_mut("subjects").and_then(Value::as_array_mut) else {
+        return;
+    };
+    for subject in subjects {
+        let is_service_account = subject["kind"] == "ServiceAccount";
+        subject["namespace"] =
+            if is_service_account { Value::from(namespace) } else { Value::Null };
     }
 }

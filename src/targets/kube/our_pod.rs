@@ -1,5 +1,7 @@
-//! Pods of ours on the cluster: as restricted as any policy asks for, made where a service account
-//! is, watched, and gone when they have served.
+//! Creates, watches and deletes the helper pods that this tool runs on a cluster.
+//!
+//! Helper pods are not part of the user's manifests: they run clients, check images and probe the
+//! cluster. They are restricted enough to pass any pod security policy.
 
 use super::{cluster::Cluster, error::broken, kinds::Kind, names::RUN_LABEL, watches::Watches};
 use crate::{
@@ -10,6 +12,7 @@ use crate::{
         status::{ContainerState, ContainerStatus},
     },
 };
+use anyhow::anyhow;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{
     Api,
@@ -18,17 +21,17 @@ use kube::{
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// The label of a pod of ours, by which something can be for it alone: its name.
-const OURS: &str = "redis-conformance.io/pod";
-/// The user of pods that need none in particular.
+/// The label that holds a helper pod's name, so that a selector can match that pod alone.
+const POD_NAME_LABEL: &str = "redis-conformance.io/pod";
+/// The user ID for pods that need no particular user.
 pub(super) const NOBODY: i64 = 65534;
-/// A namespace gets what its pods need within a second; where the controller manager has just
-/// ended, after its restart and election.
-const ACCOUNT: Duration = Duration::from_secs(90);
-/// Pods of ours are scheduled and started, and a controller has seen them.
+/// How long a new namespace may take to get its service account and CA certificate. That usually
+/// takes a second, but a controller manager that has just exited must restart and be elected first.
+const NAMESPACE_SETUP_TIMEOUT: Duration = Duration::from_secs(90);
+/// How long a helper pod may take to be scheduled, started and seen by a controller.
 pub(super) const START: Duration = Duration::from_secs(60);
-/// What a kubelet says that cannot have an image.
-const NO_IMAGE: &[&str] = &[
+/// The waiting reasons with which a kubelet reports that it cannot get an image.
+const IMAGE_ERROR_REASONS: &[&str] = &[
     "ErrImagePull",
     "ImagePullBackOff",
     "ErrImageNeverPull",
@@ -37,148 +40,160 @@ const NO_IMAGE: &[&str] = &[
     "RegistryUnavailable",
 ];
 
-/// A pod of ours.
+/// A handle to a helper pod that has been created on the cluster.
 pub(super) struct OurPod<'a> {
     cluster: &'a Cluster,
-    kind: &'a Kind,
+    pod_kind: &'a Kind,
     namespace: String,
     name: String,
 }
 
-/// A pod that any policy lets in: `user` runs `container`, which gets what it needs to be
-/// restricted.
+/// Returns the manifest of a pod that runs `container` as `user`, with security contexts that any
+/// policy admits.
 pub(super) fn restricted(name: &str, user: i64, mut container: Value) -> Value {
     container["securityContext"] =
         json!({ "allowPrivilegeEscalation": false, "capabilities": { "drop": ["ALL"] } });
     json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": { "name": name, "labels": { OURS: name } },
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": { "name": name, "labels": { POD_NAME_LABEL: name } },
         "spec": {
-            "restartPolicy": "Never", "terminationGracePeriodSeconds": 0, "enableServiceLinks": false, "automountServiceAccountToken": false,
-            "securityContext": { "runAsNonRoot": true, "runAsUser": user, "seccompProfile": { "type": "RuntimeDefault" } },
+            "restartPolicy": "Never",
+            "terminationGracePeriodSeconds": 0,
+            "enableServiceLinks": false,
+            "automountServiceAccountToken": false,
+            "securityContext": {
+                "runAsNonRoot": true,
+                "runAsUser": user,
+                "seccompProfile": { "type": "RuntimeDefault" },
+            },
             "containers": [container],
         }
     })
 }
 
-/// Why the kubelet cannot have the image of a pod's first container, if so.
+/// Returns why the kubelet cannot get the image of the pod's first container, or `None` if it
+/// reports no such error.
 pub(super) fn without_image(pod: &Value) -> Option<&str> {
     let ContainerState::Waiting { reason, message } = ContainerStatus::only(pod).state else {
         return None;
     };
-    NO_IMAGE.contains(&reason).then_some(if message.is_empty() { reason } else { message })
+    if !IMAGE_ERROR_REASONS.contains(&reason) {
+        return None;
+    }
+    Some(if message.is_empty() { reason } else { message })
 }
 
-/// What a pod waits for that has not begun.
+/// Returns the scheduler's message about an unscheduled pod, or an empty string if there is none.
 pub(super) fn unscheduled(pod: &Value) -> &str {
     json::condition(pod, "PodScheduled")
-        .filter(|it| it["status"] != "True")
-        .and_then(|it| it["message"].as_str())
+        .filter(|condition| condition["status"] != "True")
+        .and_then(|condition| condition["message"].as_str())
         .unwrap_or_default()
 }
 
 impl<'a> OurPod<'a> {
-    /// Makes the pod; one of its name that is there already is the same.
+    /// Creates the pod. If a pod of that name exists already, that pod is used.
     pub(super) async fn make(
         cluster: &'a Cluster,
         namespace: &str,
-        pod: Value,
+        manifest: Value,
     ) -> Result<Self, TargetError> {
         pods_can_be_made(cluster, namespace).await?;
-        let made = Self {
+
+        let pod = Self {
             cluster,
-            kind: cluster.kind("Pod")?,
+            pod_kind: cluster.kind("Pod")?,
             namespace: namespace.to_owned(),
-            name: json::text(&pod, "/metadata/name").into(),
+            name: json::text(&manifest, "/metadata/name").into(),
         };
-        made.create(made.kind, pod).await?;
-        Ok(made)
+        pod.create_object(pod.pod_kind, manifest).await?;
+        Ok(pod)
     }
 
-    /// Waits until the pod is as asked.
+    /// Waits until the pod passes `check`. The `goal` completes "waiting for …" in errors.
     pub(super) async fn met<T>(
         &self,
-        limit: Duration,
-        what: &str,
-        is_met: impl Fn(&Value) -> Look<T>,
+        timeout: Duration,
+        goal: &str,
+        check: impl Fn(&Value) -> Look<T>,
     ) -> Result<T, TargetError> {
-        self.met_by(self.kind, limit, what, is_met).await
+        self.wait_for_object(self.pod_kind, timeout, goal, check).await
     }
 
-    /// What selects this pod and no other.
+    /// Returns a label selector that matches only this pod.
     pub(super) fn selector(&self) -> Value {
-        json!({ "matchLabels": { OURS: self.name } })
+        json!({ "matchLabels": { POD_NAME_LABEL: self.name } })
     }
 
-    /// Makes a policy or a budget for the pod, and waits until it is as asked; it goes with the
-    /// pod.
+    /// Creates a NetworkPolicy or a PodDisruptionBudget for the pod, and waits until that object
+    /// passes `check`. The pod owns the object, so both are deleted together.
     pub(super) async fn under(
         &self,
-        mut rule: Value,
-        what: &str,
-        is_met: impl Fn(&Value) -> Look<()>,
+        mut object: Value,
+        goal: &str,
+        check: impl Fn(&Value) -> Look<()>,
     ) -> Result<(), TargetError> {
         let uid = self
-            .met(ACCOUNT, "a pod of ours to be there", |pod| {
+            .met(NAMESPACE_SETUP_TIMEOUT, "a pod of ours to be there", |pod| {
                 Look::Ready(pod["metadata"]["uid"].clone())
             })
             .await?;
-        // By its version: others have kinds of the same names.
-        let served = self.cluster.kinds.of(&rule);
-        let kind = served.ok_or_else(|| {
-            broken(
-                "trying an object",
-                anyhow::anyhow!("the API server does not serve {}", rule["apiVersion"]),
-            )
-        })?;
+
+        // The lookup includes the API version, because other groups have kinds of the same names.
+        let Some(kind) = self.cluster.kinds.of(&object) else {
+            let cause = anyhow!("the API server does not serve {}", object["apiVersion"]);
+            return Err(broken("trying an object", cause));
+        };
+
         let owner = json!({ "apiVersion": "v1", "kind": "Pod", "name": self.name, "uid": uid });
-        rule["metadata"] = json!({ "name": self.name, "ownerReferences": [owner] });
-        self.create(kind, rule).await?;
-        self.met_by(kind, START, what, is_met).await
+        object["metadata"] = json!({ "name": self.name, "ownerReferences": [owner] });
+        self.create_object(kind, object).await?;
+        self.wait_for_object(kind, START, goal, check).await
     }
 
-    async fn create(&self, kind: &Kind, mut object: Value) -> Result<(), TargetError> {
+    /// Creates an object in the pod's namespace. In the namespace of `--namespace` it gets the
+    /// run's label, by which it is found for cleanup.
+    async fn create_object(&self, kind: &Kind, mut object: Value) -> Result<(), TargetError> {
         if self.cluster.given.lent.is_some() {
             object["metadata"]["labels"][RUN_LABEL] = self.cluster.run.as_str().into();
         }
-        let made = kind.make(&self.namespace, object).await;
-        made.map_err(|error| {
-            broken(
-                format!(
-                    "making {} {} in namespace {}",
-                    kind.resource.kind, self.name, self.namespace
-                ),
-                error,
-            )
-        })
+
+        if let Err(error) = kind.make(&self.namespace, object).await {
+            let Self { name, namespace, .. } = self;
+            let action = format!("making {} {name} in namespace {namespace}", kind.resource.kind);
+            return Err(broken(action, error));
+        }
+        Ok(())
     }
 
-    async fn met_by<T>(
+    /// Waits until the object of `kind` that has the pod's name passes `check`. Fails early if it
+    /// is a pod that can never become ready.
+    async fn wait_for_object<T>(
         &self,
         kind: &Kind,
-        limit: Duration,
-        what: &str,
-        is_met: impl Fn(&Value) -> Look<T>,
+        timeout: Duration,
+        goal: &str,
+        check: impl Fn(&Value) -> Look<T>,
     ) -> Result<T, TargetError> {
-        let watch = Watches::default();
-        Until::within(limit)
-            .on(watch.changes())
-            .met(what, || async {
-                let object = watch.get(kind, &self.namespace, &self.name).await?;
-                let Some(object) = object else {
+        let watches = Watches::default();
+        Until::within(timeout)
+            .on(watches.changes())
+            .met(goal, || async {
+                let Some(object) = watches.get(kind, &self.namespace, &self.name).await? else {
                     return Ok(Look::NotYet("it is not there yet".into()));
                 };
-                match (is_met(&object), permanent_obstacle(&object, "", RESTARTS)) {
+                match (check(&object), permanent_obstacle(&object, "", RESTARTS)) {
                     (Look::NotYet(_), Some(obstacle)) => {
-                        Err(broken(format!("waiting for {what}"), anyhow::anyhow!(obstacle.words)))
+                        Err(broken(format!("waiting for {goal}"), anyhow!(obstacle.words)))
                     }
-                    // What keeps others from being ready may be just what was to be seen.
-                    (seen, _) => Ok(seen),
+                    // A passed check wins: the obstacle may be just what the caller waits for.
+                    (outcome, _) => Ok(outcome),
                 }
             })
             .await
     }
 
-    /// What it has written.
     pub(super) async fn log(&self) -> Result<String, TargetError> {
         let pods: Api<Pod> = Api::namespaced(self.cluster.client.clone(), &self.namespace);
         pods.logs(&self.name, &LogParams::default())
@@ -186,41 +201,44 @@ impl<'a> OurPod<'a> {
             .map_err(|error| broken(format!("reading what pod {} says", self.name), error))
     }
 
-    /// Asks for its eviction, which is decided and not carried out.
+    /// Requests the pod's eviction as a dry run: the API server decides, but the pod stays.
     pub(super) async fn would_be_evicted(&self) -> kube::Result<()> {
         let pods: Api<Pod> = Api::namespaced(self.cluster.client.clone(), &self.namespace);
-        let dry = EvictParams {
+        let dry_run = EvictParams {
             post_options: PostParams { dry_run: true, ..PostParams::default() },
             ..EvictParams::default()
         };
-        pods.evict(&self.name, &dry).await.map(drop)
+        pods.evict(&self.name, &dry_run).await.map(drop)
     }
 
-    /// It has served; what keeps it now ends when the run is cleared.
+    /// Deletes the pod without a grace period. A failure is only logged, because the cleanup at the
+    /// end of the run deletes the pod too.
     pub(super) async fn end(self) {
-        let at_once = DeleteParams::default().grace_period(0);
-        if let Err(error) = self.kind.api(&self.namespace).delete(&self.name, &at_once).await {
+        let pods = self.pod_kind.api(&self.namespace);
+        let immediately = DeleteParams::default().grace_period(0);
+        if let Err(error) = pods.delete(&self.name, &immediately).await {
             tracing::debug!(%error, "a pod of ours ends when the run is cleared");
         }
     }
 }
 
-/// A pod is refused as long as its namespace has no service account, and is not started as long as
-/// it has no certificate of the API server.
+/// Waits until pods can run in a new namespace. Pods are refused until it has its default service
+/// account, and do not start until it has the API server's CA certificate.
 pub(super) async fn pods_can_be_made(
     cluster: &Cluster,
     namespace: &str,
 ) -> Result<(), TargetError> {
-    let watch = Watches::default();
-    let needed = [
+    let watches = Watches::default();
+    let required = [
         (cluster.kind("ServiceAccount")?, "default"),
         (cluster.kind("ConfigMap")?, "kube-root-ca.crt"),
     ];
-    Until::within(ACCOUNT)
-        .on(watch.changes())
+
+    Until::within(NAMESPACE_SETUP_TIMEOUT)
+        .on(watches.changes())
         .met(format!("namespace {namespace} to have what its pods need"), || async {
-            for (kind, name) in needed {
-                if watch.get(kind, namespace, name).await?.is_none() {
+            for (kind, name) in required {
+                if watches.get(kind, namespace, name).await?.is_none() {
                     return Ok(Look::NotYet(format!("it has no {name}")));
                 }
             }

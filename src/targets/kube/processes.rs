@@ -1,4 +1,4 @@
-//! Commands in containers, their output, and the processes that containers run.
+//! Runs commands in a scenario's containers and reads their logs, through the Kubernetes API.
 
 use super::{error::broken, scenario::Scenario};
 use crate::{
@@ -23,121 +23,134 @@ use std::{
     task::{Context, Poll},
     time::Duration,
 };
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio_util::{io::StreamReader, sync::WaitForCancellationFutureOwned};
 
-/// A command that takes longer hangs: it reaches a frozen process, or a node that is gone.
-const LONGEST: Duration = Duration::from_secs(180);
-/// The library's own buffer is a kilobyte, and one task serves all streams: who reads slowly would
-/// hold up everything.
-const BUFFER: usize = 1 << 20;
-/// More of a log is for nobody.
-const LOG: i64 = 16 << 20;
+/// A command that takes longer than this hangs on a frozen process or a lost node.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(180);
+/// The buffer for each stream of a command. The `kube` crate's default is a kilobyte, and one task
+/// serves all streams, so one slow reader would block the others.
+const STREAM_BUFFER_BYTES: usize = 1 << 20;
+const MAX_LOG_BYTES: i64 = 16 << 20;
+
+const HTTP_BAD_REQUEST: u16 = 400;
+// The exit codes of a shell that cannot start a command.
+const EXIT_NOT_EXECUTABLE: i32 = 126;
+const EXIT_NOT_FOUND: i32 = 127;
+
+/// Identifies a container to the container runtime of its node.
+pub(super) struct ContainerOnNode {
+    pub(super) node: String,
+    /// The runtime's ID of the container.
+    pub(super) id: String,
+}
 
 impl Scenario {
-    fn pods(&self, container: &ContainerRef) -> Result<Api<Pod>, TargetError> {
+    /// Returns the API for pods in the container's namespace.
+    fn pod_api(&self, container: &ContainerRef) -> Result<Api<Pod>, TargetError> {
         let namespace = self
             .namespace(&container.namespace)
             .ok_or_else(|| TargetError::Missing(container.to_string()))?;
         Ok(Api::namespaced(self.cluster.client.clone(), &namespace))
     }
 
+    /// Starts a command with its stdout attached, and the other streams that `streams` enables.
     async fn begin_command(
         &self,
         container: &ContainerRef,
         command: &[&str],
-        stdin: bool,
-        stderr: bool,
+        streams: AttachParams,
     ) -> Result<AttachedProcess, TargetError> {
-        // Asked before: a refusal to start says only that the connection was not upgraded.
+        // Check this first: a refused exec only reports that the connection was not upgraded.
         self.pod_of_running(container).await?;
-        let parameters = AttachParams::default()
+
+        let parameters = streams
             .container(&container.container)
-            .stdin(stdin)
             .stdout(true)
-            .stderr(stderr);
-        let parameters = parameters
-            .max_stdin_buf_size(BUFFER)
-            .max_stdout_buf_size(BUFFER)
-            .max_stderr_buf_size(BUFFER);
-        let begun =
-            self.pods(container)?.exec(&container.pod, command.iter().copied(), &parameters).await;
-        begun
-            .map_err(|error| broken(format!("running {} in {container}", command.join(" ")), error))
+            .max_stdin_buf_size(STREAM_BUFFER_BYTES)
+            .max_stdout_buf_size(STREAM_BUFFER_BYTES)
+            .max_stderr_buf_size(STREAM_BUFFER_BYTES);
+        self.pod_api(container)?
+            .exec(&container.pod, command.iter().copied(), &parameters)
+            .await
+            .map_err(|error| command_error(container, command, error))
     }
 
-    /// Runs a command to its end.
+    /// Runs a command and waits for it to exit, for at most [`COMMAND_TIMEOUT`].
     pub(super) async fn run(
         &self,
         container: &ContainerRef,
         command: &[&str],
         stdin: &[u8],
     ) -> Result<ExecOutput, TargetError> {
-        let doing = || format!("running {} in {container}", command.join(" "));
-        let work = async {
-            let mut process =
-                self.begin_command(container, command, !stdin.is_empty(), true).await?;
-            let (mut input, out, err) = (process.stdin(), process.stdout(), process.stderr());
-            let writing = async {
-                if let Some(input) = &mut input {
-                    // A command need not read what it is given.
-                    if input.write_all(stdin).await.is_ok() {
-                        return input.shutdown().await;
-                    }
-                }
-                Ok(())
-            };
-            let (written, stdout, stderr, status) = tokio::join!(
-                writing,
-                read(out),
-                read(err),
-                OptionFuture::from(process.take_status())
-            );
-            let reported = |error: io::Error| broken(doing(), error);
-            written.map_err(reported)?;
-            let (stdout, mut stderr) = (stdout.map_err(reported)?, stderr.map_err(reported)?);
-            let status = status.flatten().ok_or_else(|| {
-                broken(doing(), anyhow!("the connection broke before the command had ended"))
-            })?;
-            let (code, words) =
-                code(&status).ok_or_else(|| broken(doing(), anyhow!("{}", message(&status))))?;
-            stderr.extend_from_slice(words.as_bytes());
-            Ok(ExecOutput { code, stdout, stderr })
+        let goal = format!("the end of {}", command.first().copied().unwrap_or_default());
+        let running = self.run_without_timeout(container, command, stdin);
+
+        let Some(result) = at_most(COMMAND_TIMEOUT, &goal, running).await else {
+            let cause = anyhow!("it has not ended within {} s", COMMAND_TIMEOUT.as_secs());
+            return Err(command_error(container, command, cause));
         };
-        match at_most(
-            LONGEST,
-            &format!("the end of {}", command.first().copied().unwrap_or_default()),
-            work,
-        )
-        .await
-        {
-            Some(done) => done,
-            None => {
-                Err(broken(doing(), anyhow!("it has not ended within {} s", LONGEST.as_secs())))
-            }
-        }
+        result
     }
 
-    /// Starts a command and keeps its input and output.
+    async fn run_without_timeout(
+        &self,
+        container: &ContainerRef,
+        command: &[&str],
+        stdin: &[u8],
+    ) -> Result<ExecOutput, TargetError> {
+        let streams = AttachParams::default().stdin(!stdin.is_empty()).stderr(true);
+        let mut process = self.begin_command(container, command, streams).await?;
+
+        let mut stdin_pipe = process.stdin();
+        let stdout_pipe = process.stdout();
+        let stderr_pipe = process.stderr();
+        let (written, stdout, stderr, status) = tokio::join!(
+            write_input(stdin_pipe.as_mut(), stdin),
+            read_output(stdout_pipe),
+            read_output(stderr_pipe),
+            OptionFuture::from(process.take_status())
+        );
+
+        let io_error = |error: io::Error| command_error(container, command, error);
+        written.map_err(io_error)?;
+        let stdout = stdout.map_err(io_error)?;
+        let mut stderr = stderr.map_err(io_error)?;
+
+        let Some(status) = status.flatten() else {
+            let cause = anyhow!("the connection broke before the command had ended");
+            return Err(command_error(container, command, cause));
+        };
+        let Some((code, runtime_message)) = exit_code(&status) else {
+            let cause = anyhow!("{}", status_message(&status));
+            return Err(command_error(container, command, cause));
+        };
+        stderr.extend_from_slice(runtime_message.as_bytes());
+        Ok(ExecOutput { code, stdout, stderr })
+    }
+
+    /// Starts a command and returns its stdin and stdout.
     pub(super) async fn start(
         &self,
         container: &ContainerRef,
         command: &[&str],
     ) -> Result<Attached, TargetError> {
-        let mut process = self.begin_command(container, command, true, false).await?;
+        let streams = AttachParams::default().stdin(true).stderr(false);
+        let mut process = self.begin_command(container, command, streams).await?;
         let (Some(stdin), Some(stdout)) = (process.stdin(), process.stdout()) else {
             return Err(broken(
                 format!("starting {} in {container}", command.join(" ")),
                 anyhow!("it has neither input nor output"),
             ));
         };
-        let cut = Box::pin(self.held().power_cut.clone().cancelled_owned());
-        Ok(Attached {
-            stdin: Box::pin(stdin),
-            stdout: Box::pin(Output { inner: Box::pin(stdout), cut, _process: process }),
-        })
+
+        let power_cut = Box::pin(self.held().power_cut.clone().cancelled_owned());
+        let stdout = AttachedOutput { inner: Box::pin(stdout), power_cut, _process: process };
+        Ok(Attached { stdin: Box::pin(stdin), stdout: Box::pin(stdout) })
     }
 
+    /// Returns the container's log, or that of its previous run. If the kubelet has lost the
+    /// previous log, returns the copy from [`Self::remember_log`].
     pub(super) async fn read_logs(
         &self,
         container: &ContainerRef,
@@ -146,19 +159,26 @@ impl Scenario {
         let parameters = LogParams {
             container: Some(container.container.clone()),
             previous,
-            limit_bytes: Some(LOG),
+            limit_bytes: Some(MAX_LOG_BYTES),
             ..LogParams::default()
         };
-        match self.pods(container)?.logs(&container.pod, &parameters).await {
+
+        match self.pod_api(container)?.logs(&container.pod, &parameters).await {
             Ok(text) => Ok(text.into_bytes()),
-            Err(kube::Error::Api(status)) if status.code == 400 || status.is_not_found() => {
-                let heard = self.held().heard.get(container).cloned().filter(|_| previous);
-                let log =
-                    heard.map(|heard| heard.lock().unwrap_or_else(PoisonError::into_inner).clone());
-                log.ok_or_else(|| TargetError::Missing(status.message.clone()))
+            Err(kube::Error::Api(status)) if is_log_missing(&status) => {
+                if previous && let Some(log) = self.recorded_log(container) {
+                    return Ok(log);
+                }
+                Err(TargetError::Missing(status.message.clone()))
             }
             Err(error) => Err(broken(format!("reading the log of {container}"), error)),
         }
+    }
+
+    fn recorded_log(&self, container: &ContainerRef) -> Option<Vec<u8>> {
+        let recording = self.held().heard.get(container).cloned()?;
+        let log = recording.lock().unwrap_or_else(PoisonError::into_inner);
+        Some(log.clone())
     }
 
     /// Streams the log of a running container. The kubelet keeps the file open, so deleting the pod
@@ -168,54 +188,50 @@ impl Scenario {
         container: &ContainerRef,
     ) -> Result<Pin<Box<dyn AsyncRead + Send>>, TargetError> {
         self.pod_of_running(container).await?;
-        let parameters = LogParams {
-            container: Some(container.container.clone()),
-            follow: true,
-            ..LogParams::default()
-        };
-        let log = match self.pods(container)?.log_stream(&container.pod, &parameters).await {
+
+        let parameters = follow_parameters(container);
+        let log = match self.pod_api(container)?.log_stream(&container.pod, &parameters).await {
             Ok(log) => log,
-            Err(kube::Error::Api(status)) if status.code == 400 || status.is_not_found() => {
+            Err(kube::Error::Api(status)) if is_log_missing(&status) => {
                 return Err(TargetError::Missing(status.message.clone()));
             }
             Err(error) => return Err(broken(format!("following the log of {container}"), error)),
         };
+
+        // Turn the reader into a stream of lines, which a power cut can end.
         let log: Pin<Box<dyn futures::AsyncBufRead + Send>> = Box::pin(log);
         let lines = futures::stream::try_unfold(log, |mut log| async move {
             let mut line = Vec::new();
-            let count = log.read_until(b'\n', &mut line).await?;
-            Ok::<_, io::Error>((count > 0).then_some((io::Cursor::new(line), log)))
+            let length = log.read_until(b'\n', &mut line).await?;
+            Ok::<_, io::Error>((length > 0).then_some((io::Cursor::new(line), log)))
         });
-        let cut = self.held().power_cut.clone().cancelled_owned();
-        Ok(Box::pin(StreamReader::new(lines.take_until(cut).fuse())))
+        let power_cut = self.held().power_cut.clone().cancelled_owned();
+        Ok(Box::pin(StreamReader::new(lines.take_until(power_cut).fuse())))
     }
 
-    /// Listens to a container until it ends: a kubelet may have forgotten the log of an ended one
-    /// before anybody asks for it.
+    /// Records a container's log in the background until the container exits. A kubelet may discard
+    /// the log of an exited container before a step asks for it.
     pub(super) async fn remember_log(&self, container: &ContainerRef) -> Result<(), TargetError> {
-        let parameters = LogParams {
-            container: Some(container.container.clone()),
-            follow: true,
-            ..LogParams::default()
-        };
-        let stream = self.pods(container)?.log_stream(&container.pod, &parameters).await;
+        let parameters = follow_parameters(container);
+        let stream = self.pod_api(container)?.log_stream(&container.pod, &parameters).await;
         let stream = stream.map_err(|error| broken(format!("listening to {container}"), error))?;
-        let heard = Arc::new(Mutex::new(Vec::new()));
-        self.held().heard.insert(container.clone(), Arc::clone(&heard));
+
+        let recording = Arc::new(Mutex::new(Vec::new()));
+        self.held().heard.insert(container.clone(), Arc::clone(&recording));
         tokio::spawn(async move {
             let mut lines = stream.lines();
-            // The end of the stream is the end of the container; a broken one gives what came
-            // before.
+            // The stream ends when the container exits. If it breaks, the lines so far are kept.
             while let Ok(Some(line)) = lines.try_next().await {
-                let mut heard = heard.lock().unwrap_or_else(PoisonError::into_inner);
-                heard.extend_from_slice(line.as_bytes());
-                heard.push(b'\n');
+                let mut log = recording.lock().unwrap_or_else(PoisonError::into_inner);
+                log.extend_from_slice(line.as_bytes());
+                log.push(b'\n');
             }
         });
         Ok(())
     }
 
-    /// The pod of a container that runs.
+    /// Returns the container's pod. Fails with [`TargetError::Missing`] unless the container is
+    /// running.
     pub(super) async fn pod_of_running(
         &self,
         container: &ContainerRef,
@@ -225,80 +241,123 @@ impl Scenario {
             namespace: container.namespace.clone(),
             name: container.pod.clone(),
         };
-        let missing = || TargetError::Missing(format!("running container {container}"));
         self.get(&key)
             .await?
             .filter(|pod| ContainerStatus::of(pod, &container.container).is_running())
-            .ok_or_else(missing)
+            .ok_or_else(|| TargetError::Missing(format!("running container {container}")))
     }
 
-    /// The node on which a container runs, and its number there.
+    /// Returns the name of the node that runs the container, and the container's ID on that node.
     pub(super) async fn on_node(
         &self,
         container: &ContainerRef,
-    ) -> Result<(String, String), TargetError> {
+    ) -> Result<ContainerOnNode, TargetError> {
         let pod = self.pod_of_running(container).await?;
-        let id = ContainerStatus::of(&pod, &container.container)
-            .id
-            .rsplit_once("://")
-            .map(|(_, id)| id.to_owned());
-        let node = pod["spec"]["nodeName"].as_str().map(ToOwned::to_owned);
-        node.zip(id).ok_or_else(|| TargetError::Missing(format!("node of {container}")))
+        let status = ContainerStatus::of(&pod, &container.container);
+
+        // The status has the ID in the form `containerd://<id>`.
+        if let Some((_runtime, id)) = status.id.rsplit_once("://")
+            && let Some(node) = pod["spec"]["nodeName"].as_str()
+        {
+            return Ok(ContainerOnNode { node: node.to_owned(), id: id.to_owned() });
+        }
+        Err(TargetError::Missing(format!("node of {container}")))
     }
 }
 
-/// All that comes from a stream, if there is one.
-async fn read(stream: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
-    let mut all = Vec::new();
-    if let Some(mut stream) = stream {
-        stream.read_to_end(&mut all).await?;
-    }
-    Ok(all)
+fn command_error(
+    container: &ContainerRef,
+    command: &[&str],
+    cause: impl Into<anyhow::Error>,
+) -> TargetError {
+    broken(format!("running {} in {container}", command.join(" ")), cause)
 }
 
-/// The output of a command that goes on as long as it has a reader, or until the way to it is cut.
-struct Output<R> {
+fn follow_parameters(container: &ContainerRef) -> LogParams {
+    LogParams { container: Some(container.container.clone()), follow: true, ..LogParams::default() }
+}
+
+/// Whether the API server's error means that it has no such log.
+fn is_log_missing(status: &kube::core::Status) -> bool {
+    status.code == HTTP_BAD_REQUEST || status.is_not_found()
+}
+
+/// Writes `input` to a command's stdin, if that is attached, and shuts the pipe down.
+async fn write_input(pipe: Option<&mut (impl AsyncWrite + Unpin)>, input: &[u8]) -> io::Result<()> {
+    let Some(pipe) = pipe else { return Ok(()) };
+    // A failed write is not an error, because a command need not read its input.
+    if pipe.write_all(input).await.is_err() {
+        return Ok(());
+    }
+    pipe.shutdown().await
+}
+
+/// Reads a command's stdout or stderr to the end. The result is empty if it is not attached.
+async fn read_output(pipe: Option<impl AsyncRead + Unpin>) -> io::Result<Vec<u8>> {
+    let mut output = Vec::new();
+    if let Some(mut pipe) = pipe {
+        pipe.read_to_end(&mut output).await?;
+    }
+    Ok(output)
+}
+
+/// The stdout of a command. It keeps the command running until it is dropped, and reports the end
+/// of the stream when the cluster loses power.
+struct AttachedOutput<R> {
     inner: Pin<Box<R>>,
-    /// A connection to a machine without power says nothing, not even that it is over.
-    cut: Pin<Box<WaitForCancellationFutureOwned>>,
+    /// Needed because a machine that loses power does not close its connections.
+    power_cut: Pin<Box<WaitForCancellationFutureOwned>>,
     _process: AttachedProcess,
 }
 
-impl<R: AsyncRead> AsyncRead for Output<R> {
+impl<R: AsyncRead> AsyncRead for AttachedOutput<R> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if self.cut.as_mut().poll(context).is_ready() {
+        if self.power_cut.as_mut().poll(context).is_ready() {
             return Poll::Ready(Ok(()));
         }
         self.inner.as_mut().poll_read(context, buffer)
     }
 }
 
-fn message(status: &Status) -> &str {
+fn status_message(status: &Status) -> &str {
     status.message.as_deref().unwrap_or("the API server tells no reason")
 }
 
-/// The exit code that a status stands for, and what the container runtime says where it could not
-/// start the command, as a shell would.
-fn code(status: &Status) -> Option<(i32, String)> {
+/// Converts the final status of an exec to an exit code and a message for stderr.
+///
+/// A command that cannot be started gets the exit code that a shell would give, and the container
+/// runtime's message. Returns `None` if the runtime failed for another reason.
+fn exit_code(status: &Status) -> Option<(i32, String)> {
     if status.status.as_deref() == Some("Success") {
         return Some((0, String::new()));
     }
-    let causes = status.details.iter().flat_map(|details| details.causes.iter().flatten());
-    let reported = causes
-        .filter(|cause| cause.reason.as_deref() == Some("ExitCode"))
-        .find_map(|cause| cause.message.as_deref()?.parse().ok());
-    if let Some(code) = reported {
+    if let Some(code) = reported_exit_code(status) {
         return Some((code, String::new()));
     }
-    let words = message(status);
-    let is_absent =
-        words.contains("executable file not found") || words.contains("no such file or directory");
-    let is_forbidden = words.contains("permission denied");
-    (is_absent || is_forbidden).then(|| (if is_absent { 127 } else { 126 }, words.to_owned()))
+
+    let message = status_message(status);
+    let is_not_found = message.contains("executable file not found")
+        || message.contains("no such file or directory");
+    if is_not_found {
+        return Some((EXIT_NOT_FOUND, message.to_owned()));
+    }
+    if message.contains("permission denied") {
+        return Some((EXIT_NOT_EXECUTABLE, message.to_owned()));
+    }
+    None
+}
+
+/// Returns the exit code that the status lists among the causes of a failure.
+fn reported_exit_code(status: &Status) -> Option<i32> {
+    let causes = status.details.as_ref()?.causes.as_ref()?;
+    causes
+        .iter()
+        .filter(|cause| cause.reason.as_deref() == Some("ExitCode"))
+        .find_map(|cause| cause.message.as_deref()?.parse().ok())
 }
 
 #[cfg(test)]
@@ -315,6 +374,6 @@ mod tests {
     #[case::the_runtime_itself_fails(json!({ "status": "Failure", "message": "cannot exec in a stopped container" }), None)]
     fn a_status_stands_for_an_exit_code(#[case] status: Value, #[case] expected: Option<i32>) {
         let status: Status = serde_json::from_value(status).expect("a status");
-        assert_eq!(code(&status).map(|(code, _)| code), expected);
+        assert_eq!(exit_code(&status).map(|(code, _)| code), expected);
     }
 }

@@ -1,4 +1,4 @@
-//! Programs of this machine that clusters need: Docker, kind, k3d.
+//! Runs the programs on this machine that manage clusters: Docker, kind and k3d.
 
 use crate::base::{
     host,
@@ -13,26 +13,28 @@ use std::{
 };
 use tokio::process::Command;
 
-/// Longer than a program takes for anything that is but asked, on a busy machine.
+/// The timeout for a quick command, such as a query. It is long enough for a busy machine.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
-/// Lines of what a program says when it fails.
-const LAST_WORDS: usize = 12;
+/// How many lines from the end of stderr are quoted when a program fails.
+const QUOTED_STDERR_LINES: usize = 12;
 
-/// A program that is installed.
+/// A program that is installed on this machine.
 #[derive(Clone, Debug)]
 pub(super) struct Program {
     pub(super) path: PathBuf,
 }
 
 impl Program {
-    /// Looks for it.
+    /// Finds an installed program by its name.
     ///
     /// # Errors
-    /// It is not installed; with the command that installs it.
+    /// The program is not installed. The error says how to install it.
     pub(super) fn find(name: &str) -> anyhow::Result<Self> {
         if let Some(path) = find_program(name) {
             return Ok(Self { path });
         }
+
+        // The host check for a known program fails with the command that installs it.
         let check = [&docker::CLIENT, &docker::KIND, &docker::K3D]
             .into_iter()
             .find(|check| check.name == name);
@@ -40,47 +42,59 @@ impl Program {
         bail!("{name} is not installed; install it with your package manager")
     }
 
-    /// Runs it to its end, and gives what it printed.
+    /// Runs the program until it exits, and returns its stdout.
     ///
     /// # Errors
-    /// It does not start, takes too long, or fails: then with the end of its output.
-    pub(super) async fn run(&self, arguments: &[&str], limit: Duration) -> anyhow::Result<String> {
-        self.run_with(Stdio::null(), arguments, limit).await
+    /// The program cannot be started, times out, or fails. A failure quotes the end of its stderr.
+    pub(super) async fn run(
+        &self,
+        arguments: &[&str],
+        timeout: Duration,
+    ) -> anyhow::Result<String> {
+        self.run_with(Stdio::null(), arguments, timeout).await
     }
 
-    /// The same with this as its standard input: `Journal::held`, so that nobody repairs what it is
-    /// still breaking if we are killed.
+    /// Like [`Program::run`], with the given stdin.
+    ///
+    /// A command that changes the cluster gets the locked journal file as its stdin. If we are
+    /// killed, the lock keeps `clean` from repairing what the command is still changing.
     ///
     /// # Errors
-    /// As [`Program::run`].
+    /// As for [`Program::run`].
     pub(super) async fn run_with(
         &self,
         stdin: Stdio,
         arguments: &[&str],
-        limit: Duration,
+        timeout: Duration,
     ) -> anyhow::Result<String> {
         let name = self.path.file_name().unwrap_or_default().to_string_lossy();
-        let shown = format!("{name} {}", arguments.join(" "));
+        let command_line = format!("{name} {}", arguments.join(" "));
+
         let mut command = Command::new(&self.path);
-        // A process group of its own: Ctrl-C is ours to hear, and a tool that is cut short leaves
-        // half of its work.
+        // In a process group of its own, the program does not receive Ctrl-C. An interrupted tool
+        // would leave its work half done.
         command.args(arguments).process_group(0).stdin(stdin).kill_on_drop(true);
-        let Some(output) = at_most(limit, &format!("the end of {shown}"), command.output()).await
-        else {
-            bail!("{shown} has not ended within {} s", limit.as_secs());
+
+        let goal = format!("the end of {command_line}");
+        let Some(output) = at_most(timeout, &goal, command.output()).await else {
+            bail!("{command_line} has not ended within {} s", timeout.as_secs());
         };
         let Output { status, stdout, stderr } =
             output.with_context(|| format!("{} cannot be started", self.path.display()))?;
-        if status.success() {
-            return Ok(String::from_utf8_lossy(&stdout).into_owned());
+
+        if !status.success() {
+            bail!("{command_line} fails ({status}): {}", last_lines(&stderr));
         }
-        let words = String::from_utf8_lossy(&stderr);
-        let lines: Vec<&str> = words.lines().filter(|line| !line.trim().is_empty()).collect();
-        bail!(
-            "{shown} fails ({status}): {}",
-            lines[lines.len().saturating_sub(LAST_WORDS)..].join("\n  ")
-        )
+        Ok(String::from_utf8_lossy(&stdout).into_owned())
     }
+}
+
+/// Returns the last non-blank lines of `stderr`, indented for an error message.
+fn last_lines(stderr: &[u8]) -> String {
+    let text = String::from_utf8_lossy(stderr);
+    let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
+    let first_quoted = lines.len().saturating_sub(QUOTED_STDERR_LINES);
+    lines[first_quoted..].join("\n  ")
 }
 
 #[cfg(test)]

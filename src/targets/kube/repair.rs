@@ -1,4 +1,8 @@
-//! Repairs what runs left that were killed: what they had broken first, then what they had made.
+//! Cleans up after killed runs.
+//!
+//! Before a run changes a cluster, it writes the way to undo the change into its journal. This
+//! module applies those entries, newest first: it undoes the faults, then deletes what the run
+//! created.
 
 use super::{
     cluster::sweep,
@@ -14,73 +18,89 @@ use crate::{
     targets::DEFAULT_CLASS,
 };
 use anyhow::Context as _;
-use kube::api::{Patch, PatchParams};
+use kube::{
+    Client,
+    api::{Patch, PatchParams},
+};
 use serde_json::json;
 use std::{sync::Arc, time::Duration};
 
-/// A control plane that gets its power back answers within half a minute; a loaded machine takes
-/// longer.
-const START: Duration = Duration::from_secs(120);
-/// One that has power answers at once.
-const ANSWER: Duration = Duration::from_secs(15);
+/// How long to wait for an API server whose node was just started. It usually answers within half a
+/// minute, but takes longer on a loaded machine.
+const RESTARTED_SERVER_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long to wait for an API server that kept running, and so should answer at once.
+const RUNNING_SERVER_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What became of one thing that a run had left.
+/// The outcome of undoing one change that a killed run left behind.
 #[derive(Debug)]
 pub struct Repaired {
-    /// What it was, in words.
+    /// A description of the repair, such as "kind cluster test is deleted".
     pub what: String,
-    /// Why it is still so.
+    /// Why the repair failed, or `None` if it succeeded.
     pub problem: Option<String>,
 }
 
-/// Repairs everything that is written in journals of runs that are over; a journal goes when
-/// nothing in it is left. One that cannot be read keeps nobody from mending what stands in the
-/// others.
+/// Undoes all changes in the journals of runs that have ended.
+///
+/// A journal is removed once all its changes are undone. An unreadable journal is reported as a
+/// problem, and the others are still processed.
 ///
 /// # Errors
-/// The journals cannot be looked for, or one not be removed.
+/// The journals cannot be listed, or one of them cannot be removed.
 pub async fn repair_all() -> anyhow::Result<Vec<Repaired>> {
-    let mut all = Vec::new();
-    for left in journal::left().await? {
-        let debts = match &left.debts {
-            Ok(debts) => debts,
+    let mut all_outcomes = Vec::new();
+    for abandoned in journal::left().await? {
+        let entries = match &abandoned.debts {
+            Ok(entries) => entries,
             Err(error) => {
-                let what = format!("the changes in {} are undone", left.path.display());
-                all.push(Repaired { what, problem: Some(format!("{error:#}")) });
+                let what = format!("the changes in {} are undone", abandoned.path.display());
+                all_outcomes.push(Repaired { what, problem: Some(format!("{error:#}")) });
                 continue;
             }
         };
-        let is_whole = |healing: &Healing| matches!(healing, Healing::DeleteCluster { .. });
-        // A cluster that is deleted as a whole needs no mending.
-        let cluster_goes = debts.iter().any(is_whole);
-        let mut repaired = Vec::new();
-        for healing in debts.iter().filter(|healing| !cluster_goes || is_whole(healing)) {
-            let problem =
-                repair(healing, open(debts)).await.err().map(|error| format!("{error:#}"));
-            repaired.push(Repaired { what: words(healing), problem });
+
+        let outcomes = repair_entries(entries).await;
+        if outcomes.iter().all(|outcome| outcome.problem.is_none()) {
+            abandoned.forget()?;
         }
-        if repaired.iter().all(|repaired| repaired.problem.is_none()) {
-            left.forget()?;
-        }
-        all.extend(repaired);
+        all_outcomes.extend(outcomes);
     }
-    Ok(all)
+    Ok(all_outcomes)
 }
 
-fn words(healing: &Healing) -> String {
-    match healing {
-        Healing::StartNodes { nodes } => format!(
-            "{} {} started again",
-            nodes.join(", "),
-            if nodes.len() == 1 { "is" } else { "are" }
-        ),
+/// Applies the pending entries of one journal.
+async fn repair_entries(entries: &[Healing]) -> Vec<Repaired> {
+    let will_delete_cluster = entries.iter().any(deletes_cluster);
+
+    let mut outcomes = Vec::new();
+    for entry in entries {
+        // A cluster that is deleted as a whole needs no other repairs.
+        if will_delete_cluster && !deletes_cluster(entry) {
+            continue;
+        }
+        let result = repair(entry, connect(entries)).await;
+        let problem = result.err().map(|error| format!("{error:#}"));
+        outcomes.push(Repaired { what: describe(entry), problem });
+    }
+    outcomes
+}
+
+fn deletes_cluster(entry: &Healing) -> bool {
+    matches!(entry, Healing::DeleteCluster { .. })
+}
+
+/// Describes the state after a journal entry has been applied.
+fn describe(entry: &Healing) -> String {
+    match entry {
+        Healing::StartNodes { nodes } => {
+            let verb = if nodes.len() == 1 { "is" } else { "are" };
+            format!("{} {verb} started again", nodes.join(", "))
+        }
         Healing::Uncordon { node } => format!("node {node} takes pods again"),
         Healing::OpenLinks { node, .. } => format!("packets reach every pod on node {node} again"),
         Healing::DefaultClass { class, mark } => {
-            format!(
-                "storage class {class} is {} the default",
-                if mark.as_deref() == Some("true") { "again" } else { "not" }
-            )
+            let again_or_not = if mark.as_deref() == Some("true") { "again" } else { "not" };
+            format!("storage class {class} is {again_or_not} the default")
         }
         Healing::DeleteCluster { tool, name } => format!("{tool} cluster {name} is deleted"),
         Healing::DeleteObjects { access, run, .. } => {
@@ -89,68 +109,89 @@ fn words(healing: &Healing) -> String {
     }
 }
 
-/// Repairs one thing on the cluster of these kinds, which is asked for only where it is needed;
-/// what is repaired already stays as it is.
+/// Applies one journal entry. Applying it a second time changes nothing.
+///
+/// `kinds` gives access to the cluster's API. It is only awaited if the repair needs that API.
 pub(super) async fn repair(
-    healing: &Healing,
+    entry: &Healing,
     kinds: impl Future<Output = anyhow::Result<Arc<Kinds>>>,
 ) -> anyhow::Result<()> {
-    match healing {
+    match entry {
         Healing::StartNodes { nodes } => {
-            let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();
-            Program::find("docker")?
-                .run(&[&["start"], &nodes[..]].concat(), TIMEOUT)
-                .await
-                .map(drop)
+            let mut arguments = vec!["start"];
+            arguments.extend(nodes.iter().map(String::as_str));
+            Program::find("docker")?.run(&arguments, TIMEOUT).await.map(drop)
         }
         Healing::Uncordon { node } => {
             let kinds = kinds.await?;
-            let nodes = kinds.named("Node").context("the cluster serves no nodes")?.api("");
-            let patch = Patch::Merge(json!({ "spec": { "unschedulable": null } }));
-            let done = nodes.patch(node, &PatchParams::default(), &patch).await;
-            done.map(drop).with_context(|| format!("letting node {node} take pods again"))
+            uncordon(&kinds, node).await
         }
         Healing::OpenLinks { node, table } => {
-            Ok(Nodes::by(Program::find("docker")?).unfilter(node, table).await?)
+            let nodes = Nodes::by(Program::find("docker")?);
+            Ok(nodes.unfilter(node, table).await?)
         }
         Healing::DefaultClass { class, mark } => {
             let kinds = kinds.await?;
-            let classes =
-                kinds.named("StorageClass").context("the cluster has no storage classes")?.api("");
-            // Without a mark the annotation is taken away.
-            let patch =
-                Patch::Merge(json!({ "metadata": { "annotations": { DEFAULT_CLASS: mark } } }));
-            let done = classes.patch(class, &PatchParams::default(), &patch).await;
-            done.map(drop).with_context(|| format!("marking storage class {class}"))
+            restore_default_annotation(&kinds, class, mark.as_deref()).await
         }
         Healing::DeleteCluster { tool, name } => source::delete(tool, name).await,
         Healing::DeleteObjects { run, lent, .. } => {
             let kinds = kinds.await?;
-            let of_namespace = match lent {
+            let namespace_result = match lent {
                 Some(namespace) => Lent { kinds: &kinds, namespace }.give_back(run).await,
                 None => Ok(()),
             };
-            of_namespace.and(sweep(&kinds, run).await)
+            let cluster_result = sweep(&kinds, run).await;
+            namespace_result.and(cluster_result)
         }
     }
 }
 
-/// Reaches the cluster on which a run owes something; one whose nodes were just started is given
-/// the time that its API server takes.
-async fn open(debts: &[Healing]) -> anyhow::Result<Arc<Kinds>> {
-    let access = debts.iter().find_map(|debt| match debt {
+async fn uncordon(kinds: &Kinds, node: &str) -> anyhow::Result<()> {
+    let nodes = kinds.named("Node").context("the cluster serves no nodes")?.api("");
+    let patch = Patch::Merge(json!({ "spec": { "unschedulable": null } }));
+    nodes
+        .patch(node, &PatchParams::default(), &patch)
+        .await
+        .with_context(|| format!("letting node {node} take pods again"))?;
+    Ok(())
+}
+
+/// Sets the annotation that marks a storage class as the default. A `value` of `None` removes it.
+async fn restore_default_annotation(
+    kinds: &Kinds,
+    class: &str,
+    value: Option<&str>,
+) -> anyhow::Result<()> {
+    let classes =
+        kinds.named("StorageClass").context("the cluster has no storage classes")?.api("");
+    let patch = Patch::Merge(json!({ "metadata": { "annotations": { DEFAULT_CLASS: value } } }));
+    classes
+        .patch(class, &PatchParams::default(), &patch)
+        .await
+        .with_context(|| format!("marking storage class {class}"))?;
+    Ok(())
+}
+
+/// Connects to the cluster that a journal's entries name, and waits until its API server answers.
+async fn connect(entries: &[Healing]) -> anyhow::Result<Arc<Kinds>> {
+    let access = entries.iter().find_map(|entry| match entry {
         Healing::DeleteObjects { access, .. } => Some(access),
         _ => None,
     });
     let client = access.context("the journal does not say on which cluster")?.connect().await?;
-    let started = debts.iter().any(|healing| matches!(healing, Healing::StartNodes { .. }));
-    Until::within(if started { START } else { ANSWER })
+
+    let starts_nodes = entries.iter().any(|entry| matches!(entry, Healing::StartNodes { .. }));
+    let timeout = if starts_nodes { RESTARTED_SERVER_TIMEOUT } else { RUNNING_SERVER_TIMEOUT };
+    Until::within(timeout)
         .every(Duration::from_secs(1))
-        .met("the API server to answer", || async {
-            Ok(match Kinds::discover(&client).await {
-                Ok(kinds) => Look::Ready(Arc::new(kinds)),
-                Err(error) => Look::NotYet(format!("{:#}", anyhow::Error::from(error))),
-            })
-        })
+        .met("the API server to answer", || poll_api_server(&client))
         .await
+}
+
+async fn poll_api_server(client: &Client) -> anyhow::Result<Look<Arc<Kinds>>> {
+    match Kinds::discover(client).await {
+        Ok(kinds) => Ok(Look::Ready(Arc::new(kinds))),
+        Err(error) => Ok(Look::NotYet(format!("{:#}", anyhow::Error::from(error)))),
+    }
 }

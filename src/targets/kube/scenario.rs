@@ -1,5 +1,8 @@
-//! The part of a cluster that one scenario has for itself: namespaces and objects under names of
-//! its own, and the verbs on them.
+//! Implements [`Target`] for one scenario on a Kubernetes cluster.
+//!
+//! Scenarios share the cluster, so each one gets its own copies of the manifests' namespaces and
+//! cluster-scoped objects, under unique names. Steps only see the names from the manifests:
+//! [`Names`] translates in both directions.
 
 use super::{
     access::Access,
@@ -10,14 +13,16 @@ use super::{
     kinds::Kind,
     names::Names,
     probe::decided,
+    processes::ContainerOnNode,
     watches::Watches,
     workers::{is_apart, leaves_a_control_plane},
 };
 use crate::{
     manifest::{Object, ObjectKey, Place, json},
     targets::{
-        Applied, Attached, Capability, ContainerRef, ExecOutput, Kill, Link, Loss, Process, Target,
-        TargetError, Unsupported, links::Cuts, schedulable, status::ContainerStatus,
+        Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, ExecOutput, Kill, Link, Loss,
+        Process, Target, TargetError, Unsupported, capacity, links::Cuts, schedulable,
+        status::ContainerStatus,
     },
 };
 use async_trait::async_trait;
@@ -41,62 +46,75 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-/// A scenario on a cluster.
+/// The [`Target`] of one scenario on a cluster.
 pub(super) struct Scenario {
     pub(super) cluster: Arc<Cluster>,
     pub(super) names: Names,
     pub(super) watches: Watches,
-    held: Mutex<Held>,
-    /// The links that are cut; held while nodes learn of a change.
+    state: Mutex<Held>,
+    /// The network links that are cut. The lock is held while the nodes apply a change.
     pub(super) cuts: sync::Mutex<Cuts>,
     pub(super) share: Share,
 }
 
-/// What this scenario has made, changed and heard.
+/// The objects, faults and logs that a scenario keeps track of.
 #[derive(Default)]
 pub(super) struct Held {
-    /// Namespaces, as the manifests name them.
+    /// The scenario's namespaces, by their names in the manifests.
     pub(super) namespaces: BTreeSet<String>,
-    /// Objects that are in no namespace: kind and name on the cluster.
+    /// The scenario's cluster-scoped objects, by kind and name on the cluster.
     pub(super) objects: BTreeSet<(String, String)>,
-    /// The events that a namespace of `--namespace` already had, about objects of the same names:
-    /// uids.
+    /// The UIDs of the events that the namespace of `--namespace` had before this scenario. They
+    /// are about earlier objects of the same names.
     pub(super) events_before: BTreeSet<String>,
-    /// What is to be put back, in the order in which it was changed.
+    /// The changes to the cluster that must be undone, oldest first.
     pub(super) disturbed: Vec<(Debt, Healing)>,
-    /// What containers wrote that were ended.
+    /// The recorded logs of containers that the scenario has killed.
     pub(super) heard: BTreeMap<ContainerRef, Arc<Mutex<Vec<u8>>>>,
-    /// The node and the id of each frozen container. The API server forgets both when their pod is
+    /// The node and the ID of each frozen container. The API server forgets both when the pod is
     /// deleted.
-    frozen: BTreeMap<ContainerRef, (String, String)>,
-    /// It has asked how much data there is room for.
+    frozen: BTreeMap<ContainerRef, ContainerOnNode>,
+    /// Whether the scenario has asked how much space there is for data.
     pub(super) fills_volumes: bool,
-    /// Ends what goes through an API server that loses its power.
+    /// Cancelled when the API server loses power, to end the streams that go through it.
     pub(super) power_cut: CancellationToken,
 }
 
-/// How the cluster is used; given back when this is dropped.
+/// A scenario's shared or exclusive lock on the cluster. Dropping it releases the lock.
 pub(super) enum Share {
     WithOthers { _guard: OwnedRwLockReadGuard<()> },
     Alone { _guard: OwnedRwLockWriteGuard<()> },
 }
 
+/// Where an object of the manifests is on the cluster.
+struct ObjectLocation<'a> {
+    kind: &'a Kind,
+    /// Empty for a cluster-scoped object.
+    namespace: String,
+    name: String,
+}
+
 impl Cluster {
-    /// A place of its own for a scenario; one that disturbs the cluster waits until it is alone
-    /// there, and the others wait for it. In the one namespace that was lent each is alone.
+    /// Returns the target for a new scenario.
+    ///
+    /// A scenario that disrupts the cluster sets `alone`: it waits until no other scenario runs,
+    /// and later scenarios wait for it. With `--namespace`, every scenario runs alone.
     pub async fn scenario(self: &Arc<Self>, alone: bool) -> Arc<dyn Target> {
         let number = self.scenarios.fetch_add(1, Ordering::Relaxed);
-        let (gate, lent) = (Arc::clone(&self.gate), self.given.lent.clone());
-        let share = if alone || lent.is_some() {
-            Share::Alone { _guard: gate.write_owned().await }
+        let fixed_namespace = self.given.lent.clone();
+
+        let cluster_lock = Arc::clone(&self.gate);
+        let share = if alone || fixed_namespace.is_some() {
+            Share::Alone { _guard: cluster_lock.write_owned().await }
         } else {
-            Share::WithOthers { _guard: gate.read_owned().await }
+            Share::WithOthers { _guard: cluster_lock.read_owned().await }
         };
+
         Arc::new(Scenario {
             cluster: Arc::clone(self),
-            names: Names::new(&self.run, number).within(lent),
+            names: Names::new(&self.run, number).within(fixed_namespace),
             watches: Watches::default(),
-            held: Mutex::default(),
+            state: Mutex::default(),
             cuts: sync::Mutex::default(),
             share,
         })
@@ -105,12 +123,98 @@ impl Cluster {
 
 impl Scenario {
     pub(super) fn held(&self) -> MutexGuard<'_, Held> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The name on the cluster of a namespace of this scenario.
+    /// Returns the name that a namespace of the manifests has on the cluster, or `None` if the
+    /// scenario does not have that namespace.
     pub(super) fn namespace(&self, name: &str) -> Option<String> {
         self.held().namespaces.contains(name).then(|| self.names.namespace(name))
+    }
+
+    /// Returns where an object would be on the cluster. Returns `None` if the cluster does not
+    /// serve its kind, or the scenario does not have its namespace.
+    fn locate(&self, key: &ObjectKey) -> Option<ObjectLocation<'_>> {
+        let kind = self.cluster.kinds.named(&key.kind)?;
+        if key.kind == "Namespace" {
+            let name = self.namespace(&key.name)?;
+            return Some(ObjectLocation { kind, namespace: String::new(), name });
+        }
+        if kind.namespaced {
+            let namespace = self.namespace(&key.namespace)?;
+            return Some(ObjectLocation { kind, namespace, name: key.name.clone() });
+        }
+
+        let name = self.names.cluster_scoped(&key.kind, &key.name);
+        Some(ObjectLocation { kind, namespace: String::new(), name })
+    }
+
+    /// Lists the objects of a cluster-scoped kind, except reserved nodes and the objects of other
+    /// scenarios.
+    async fn list_cluster_scoped(&self, kind: &Kind) -> Result<Vec<Value>, TargetError> {
+        let objects = self.watches.list(kind, "").await?;
+        let visible =
+            objects.iter().filter(|object| self.names.is_visible(object) && !is_apart(object));
+        Ok(visible.map(|object| self.names.incoming(Value::clone(object))).collect())
+    }
+
+    /// Lists the objects of a kind in a namespace on the cluster, except events from before this
+    /// scenario.
+    async fn list_namespaced(
+        &self,
+        kind: &Kind,
+        namespace: &str,
+    ) -> Result<Vec<Value>, TargetError> {
+        let objects = self.watches.list(kind, namespace).await?;
+        let old_events = &self.held().events_before;
+        let current = objects
+            .iter()
+            .filter(|object| !old_events.contains(json::text(object, "/metadata/uid")));
+        Ok(current.map(|object| self.names.incoming(Value::clone(object))).collect())
+    }
+
+    /// Checks that a storage class allows volume expansion. The inner error says that none does.
+    async fn check_volume_expansion(&self) -> Result<Result<(), String>, TargetError> {
+        let classes = self.list("StorageClass", None).await?;
+        if classes.iter().any(|class| class["allowVolumeExpansion"] == true) {
+            Ok(Ok(()))
+        } else {
+            Ok(Err("none of its classes allows volumes to grow".into()))
+        }
+    }
+
+    /// Fails if the scenario may not change an object in the namespace of `--namespace`. There, the
+    /// object or one of its controlling owners must have the scenario's labels.
+    async fn ensure_may_change(
+        &self,
+        kind: &Kind,
+        key: &ObjectKey,
+        namespace: &str,
+    ) -> Result<(), TargetError> {
+        if self.cluster.given.lent.is_none() || !kind.namespaced {
+            return Ok(());
+        }
+
+        // Follow the owner references upwards.
+        let mut kind = kind;
+        let mut name = key.name.clone();
+        while let Some(object) = self.watches.get(kind, namespace, &name).await? {
+            if self.names.is_ours(&object) {
+                break;
+            }
+            let owner = json::controller(&object).ok_or_else(|| not_ours(key))?;
+            kind = self.cluster.kinds.of(owner).ok_or_else(|| not_ours(key))?;
+            json::text(owner, "/name").clone_into(&mut name);
+        }
+        Ok(())
+    }
+
+    /// Whether an object belongs to the whole cluster and not to this scenario.
+    fn belongs_to_cluster(&self, kind: &Kind, key: &ObjectKey, name: &str) -> bool {
+        if kind.namespaced || key.kind == "Namespace" {
+            return false;
+        }
+        !self.held().objects.contains(&(key.kind.clone(), name.to_owned()))
     }
 
     /// Kills the frozen containers of a deleted pod. A kubelet takes several seconds for that.
@@ -120,9 +224,10 @@ impl Scenario {
         };
         let frozen: Vec<_> =
             self.held().frozen.extract_if(.., |container, _| is_in_pod(container)).collect();
-        let kills = frozen
-            .iter()
-            .map(|(_, (node, id))| async move { self.nodes()?.signal(node, id, Kill::Kill).await });
+
+        let kills = frozen.iter().map(|(_, container)| async move {
+            self.nodes()?.signal(&container.node, &container.id, Kill::Kill).await
+        });
         for error in join_all(kills).await.into_iter().filter_map(Result::err) {
             // The deletion has succeeded, even if the node is off.
             if !matches!(error, TargetError::Missing(_)) {
@@ -131,19 +236,21 @@ impl Scenario {
         }
     }
 
-    /// Where an object is: its kind, its namespace on the cluster and its name there. `None` where
-    /// it can be nowhere.
-    fn find(&self, key: &ObjectKey) -> Option<(&Kind, String, String)> {
-        let kind = self.cluster.kinds.named(&key.kind)?;
-        if key.kind == "Namespace" {
-            return self.namespace(&key.name).map(|name| (kind, String::new(), name));
+    /// Deletes the scenario's namespaces, or only its objects in the namespace of `--namespace`.
+    /// Continues after an error, and returns the first one.
+    async fn clean_up_namespaces(&self, namespaces: &BTreeSet<String>) -> Result<(), TargetError> {
+        if let Some(fixed_namespace) = self.cluster.lent_namespace() {
+            let [_run_label, (scenario_label, value)] = self.names.labels();
+            let emptied = fixed_namespace.empty(&format!("{scenario_label}={value}")).await;
+            return emptied.map_err(|error| broken("taking the scenario down", error));
         }
-        if kind.namespaced {
-            return self
-                .namespace(&key.namespace)
-                .map(|namespace| (kind, namespace, key.name.clone()));
+
+        let mut result = Ok(());
+        for namespace in namespaces {
+            let deleted = self.cluster.let_go(&self.names.namespace(namespace)).await;
+            result = result.and(deleted);
         }
-        Some((kind, String::new(), self.names.cluster_scoped(&key.kind, &key.name)))
+        result
     }
 }
 
@@ -154,8 +261,7 @@ impl Target for Scenario {
     }
 
     async fn capability(&self, capability: Capability) -> Result<(), TargetError> {
-        let lacks = |reason: String| Unsupported { capability: capability.clone(), reason };
-        let found = match &capability {
+        let support = match &capability {
             Capability::MemoryLimit => self.cluster.probed().await?.memory,
             Capability::RunAsUser => self.cluster.probed().await?.user,
             Capability::NodeFaults => {
@@ -163,8 +269,9 @@ impl Target for Scenario {
                 return self.may_disturb(capability);
             }
             Capability::Nodes(wanted) => {
-                schedulable::enough(&self.list("Node", None).await?, *wanted).map_err(|few| {
-                    format!("{few}; a cluster gets more as ci/kind.yaml and ci/k3d.yaml show")
+                let nodes = self.list("Node", None).await?;
+                schedulable::enough(&nodes, *wanted).map_err(|shortage| {
+                    format!("{shortage}; a cluster gets more as ci/kind.yaml and ci/k3d.yaml show")
                 })
             }
             Capability::NetworkPolicies => decided(self.cluster.policies().await)?,
@@ -174,18 +281,7 @@ impl Target for Scenario {
             Capability::StorageClasses => {
                 Err("others use this cluster and its storage classes".into())
             }
-            Capability::VolumeExpansion => {
-                let grows = self
-                    .list("StorageClass", None)
-                    .await?
-                    .iter()
-                    .any(|class| class["allowVolumeExpansion"] == true);
-                if grows {
-                    Ok(())
-                } else {
-                    Err("none of its classes allows volumes to grow".into())
-                }
-            }
+            Capability::VolumeExpansion => self.check_volume_expansion().await?,
             Capability::SharedStorage => Err("whether a volume follows its pod is known only of \
                                               classes that are bound to nodes"
                 .into()),
@@ -199,7 +295,8 @@ impl Target for Scenario {
             Capability::Program(image) => self.cluster.has_image(image, "").await?.map(|_| ()),
             Capability::Field(field) => Err(format!("{field} is not supported here")),
         };
-        Ok(found.map_err(lacks)?)
+
+        support.map_err(|reason| Unsupported { capability, reason }.into())
     }
 
     async fn limit_hit(&self) -> Option<Unsupported> {
@@ -213,15 +310,15 @@ impl Target for Scenario {
     }
 
     fn has_late_policies(&self) -> bool {
-        // Only a cluster of ours is known to have the client image of this build, which waits for
-        // them.
+        // The client image of this build waits for late policies. Only a kind or k3d cluster is
+        // known to have that image.
         self.cluster.given.nodes.is_some()
     }
 
     async fn room(&self) -> Result<u64, TargetError> {
-        self.nodes().map_err(|_| crate::targets::capacity::no_room())?;
+        self.nodes().map_err(|_| capacity::no_room())?;
         self.held().fills_volumes = true;
-        crate::targets::capacity::free_bytes(&std::env::temp_dir())
+        capacity::free_bytes(&std::env::temp_dir())
     }
 
     async fn apply(&self, objects: &[Object]) -> Result<Applied, TargetError> {
@@ -229,10 +326,13 @@ impl Target for Scenario {
     }
 
     async fn get(&self, key: &ObjectKey) -> Result<Option<Value>, TargetError> {
-        let Some((kind, namespace, name)) = self.find(key) else { return Ok(None) };
+        let Some(ObjectLocation { kind, namespace, name }) = self.locate(key) else {
+            return Ok(None);
+        };
         if key.kind == "Namespace" && self.cluster.given.lent.is_some() {
-            return Ok(Some(active(&key.name)));
+            return Ok(Some(active_namespace(&key.name)));
         }
+
         let object = self.watches.get(kind, &namespace, &name).await?;
         Ok(object.map(|object| self.names.incoming(Value::clone(&object))))
     }
@@ -240,28 +340,21 @@ impl Target for Scenario {
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError> {
         let Some(kind) = self.cluster.kinds.named(kind) else { return Ok(Vec::new()) };
         if kind.resource.kind == "Namespace" && self.cluster.given.lent.is_some() {
-            return Ok(self.held().namespaces.iter().map(|name| active(name)).collect());
+            return Ok(self.held().namespaces.iter().map(|name| active_namespace(name)).collect());
         }
         if !kind.namespaced {
-            let all = self.watches.list(kind, "").await?;
-            let seen =
-                all.iter().filter(|object| self.names.is_visible(object) && !is_apart(object));
-            return Ok(seen.map(|object| self.names.incoming(Value::clone(object))).collect());
+            return self.list_cluster_scoped(kind).await;
         }
+
         let namespaces: Vec<String> = match namespace {
             Some(namespace) => self.namespace(namespace).into_iter().collect(),
             None => self.held().namespaces.iter().map(|name| self.names.namespace(name)).collect(),
         };
-        let mut found = Vec::new();
+        let mut objects = Vec::new();
         for namespace in namespaces {
-            let all = self.watches.list(kind, &namespace).await?;
-            let held = self.held();
-            let now = all
-                .iter()
-                .filter(|object| !held.events_before.contains(json::text(object, "/metadata/uid")));
-            found.extend(now.map(|object| self.names.incoming(Value::clone(object))));
+            objects.extend(self.list_namespaced(kind, &namespace).await?);
         }
-        Ok(found)
+        Ok(objects)
     }
 
     fn changes(&self) -> watch::Receiver<u64> {
@@ -269,33 +362,35 @@ impl Target for Scenario {
     }
 
     async fn delete(&self, key: &ObjectKey, grace: Option<Duration>) -> Result<(), TargetError> {
-        let (kind, namespace, name) =
-            self.find(key).ok_or_else(|| TargetError::Missing(key.to_string()))?;
-        if self.is_of_the_cluster(kind, key, &name) {
+        let ObjectLocation { kind, namespace, name } =
+            self.locate(key).ok_or_else(|| TargetError::Missing(key.to_string()))?;
+        if self.belongs_to_cluster(kind, key, &name) {
             return Err(not_ours(key));
         }
-        self.may_change(kind, key, &namespace).await?;
+        self.ensure_may_change(kind, key, &namespace).await?;
+
         let mut parameters = DeleteParams::background();
         parameters.grace_period_seconds =
             grace.map(|grace| u32::try_from(grace.as_secs()).unwrap_or(u32::MAX));
-        let deleted = kind.api(&namespace).delete(&name, &parameters).await.map_err(refused(
-            key,
-            &Place::default(),
-            &self.names,
-        ))?;
-        // With its grace period over at once, the object in the answer is the one that is gone.
-        let at_once = grace == Some(Duration::ZERO);
-        if at_once && key.kind == "Pod" {
+        let response = kind.api(&namespace).delete(&name, &parameters).await;
+        let response = response.map_err(refused(key, &Place::default(), &self.names))?;
+
+        let is_immediate = grace == Some(Duration::ZERO);
+        if is_immediate && key.kind == "Pod" {
             self.kill_frozen(key).await;
         }
-        let (gone, version) = deleted.either(
-            |object| (object.metadata.uid.filter(|_| at_once), object.metadata.resource_version),
-            |status| (status.details.map(|details| details.uid), None),
+
+        // Wait until the cache shows the deletion. The response is either the object, which is
+        // already gone if it had no grace period, or a status about an object that is gone.
+        let gone_uid = response.as_ref().either(
+            |object| if is_immediate { object.metadata.uid.clone() } else { None },
+            |status| status.details.as_ref().map(|details| details.uid.clone()),
         );
-        match gone {
-            Some(uid) => self.watches.gone(kind, &namespace, &name, &uid.into()).await,
-            None => self.watches.seen(kind, &namespace, version.as_deref()).await,
+        if let Some(uid) = gone_uid {
+            return self.watches.gone(kind, &namespace, &name, &uid.into()).await;
         }
+        let version = response.left().and_then(|object| object.metadata.resource_version);
+        self.watches.seen(kind, &namespace, version.as_deref()).await
     }
 
     async fn evict(&self, pod: &ObjectKey) -> Result<(), TargetError> {
@@ -303,8 +398,9 @@ impl Target for Scenario {
             self.namespace(&pod.namespace).ok_or_else(|| TargetError::Missing(pod.to_string()))?;
         let pods: Api<Pod> = Api::namespaced(self.cluster.client.clone(), &namespace);
         let kind = self.cluster.kind("Pod")?;
-        self.may_change(kind, pod, &namespace).await?;
-        // The answer has no version to wait for.
+        self.ensure_may_change(kind, pod, &namespace).await?;
+
+        // The response has no resource version to wait for, so follow the pod by its UID.
         let before = self.watches.get(kind, &namespace, &pod.name).await?;
         pods.evict(&pod.name, &EvictParams::default()).await.map_err(kept(pod, &self.names))?;
         let Some(before) = before else { return Ok(()) };
@@ -312,22 +408,24 @@ impl Target for Scenario {
     }
 
     async fn patch(&self, key: &ObjectKey, patch: &Value) -> Result<Value, TargetError> {
-        let (kind, namespace, name) =
-            self.find(key).ok_or_else(|| TargetError::Missing(key.to_string()))?;
-        let of_the_cluster = self.is_of_the_cluster(kind, key, &name);
-        if of_the_cluster {
+        let ObjectLocation { kind, namespace, name } =
+            self.locate(key).ok_or_else(|| TargetError::Missing(key.to_string()))?;
+        let changes_cluster = self.belongs_to_cluster(kind, key, &name);
+        if changes_cluster {
             self.will_change_the_cluster(key, patch).await?;
         }
-        self.may_change(kind, key, &namespace).await?;
-        let done =
+        self.ensure_may_change(kind, key, &namespace).await?;
+
+        let response =
             kind.api(&namespace).patch(&name, &PatchParams::default(), &Patch::Merge(patch)).await;
-        let done = done.map_err(refused(key, &Place::default(), &self.names))?;
-        self.watches.seen(kind, &namespace, done.metadata.resource_version.as_deref()).await?;
-        let done = kind.json(&done);
-        if of_the_cluster {
-            self.has_changed_the_cluster(&done)?;
+        let patched = response.map_err(refused(key, &Place::default(), &self.names))?;
+        self.watches.seen(kind, &namespace, patched.metadata.resource_version.as_deref()).await?;
+
+        let patched = kind.json(&patched);
+        if changes_cluster {
+            self.has_changed_the_cluster(&patched)?;
         }
-        Ok(self.names.incoming(done))
+        Ok(self.names.incoming(patched))
     }
 
     async fn exec(
@@ -369,25 +467,25 @@ impl Target for Scenario {
     }
 
     async fn kill(&self, container: &ContainerRef, how: Kill) -> Result<(), TargetError> {
-        let (node, id) = self.on_node(container).await?;
+        let ContainerOnNode { node, id } = self.on_node(container).await?;
         self.remember_log(container).await?;
         self.nodes()?.signal(&node, &id, how).await
     }
 
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
-        let (node, id) = self.on_node(container).await?;
+        let ContainerOnNode { node, id } = self.on_node(container).await?;
         self.nodes()?.hold(&node, &id, true).await?;
-        self.held().frozen.insert(container.clone(), (node, id));
+        self.held().frozen.insert(container.clone(), ContainerOnNode { node, id });
         Ok(())
     }
 
     async fn is_frozen(&self, container: &ContainerRef) -> Result<bool, TargetError> {
-        let (node, id) = self.on_node(container).await?;
+        let ContainerOnNode { node, id } = self.on_node(container).await?;
         self.nodes()?.is_held(&node, &id).await
     }
 
     async fn thaw(&self, container: &ContainerRef) -> Result<(), TargetError> {
-        let (node, id) = self.on_node(container).await?;
+        let ContainerOnNode { node, id } = self.on_node(container).await?;
         self.held().frozen.remove(container);
         self.nodes()?.hold(&node, &id, false).await
     }
@@ -417,8 +515,8 @@ impl Target for Scenario {
     }
 
     async fn start_node(&self, node: &str) -> Result<(), TargetError> {
-        // All nodes that were stopped with it get their power back as well.
-        self.repair_pending(|healing| matches!(healing, Healing::StartNodes { nodes } if nodes.iter().any(|stopped| stopped == node))).await
+        // This also starts the nodes that were stopped together with this one.
+        self.repair_pending(|entry| starts_node(entry, node)).await
     }
 
     async fn restart_everything(&self) -> Result<(), TargetError> {
@@ -426,9 +524,10 @@ impl Target for Scenario {
     }
 
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError> {
-        let (container, (label, value)) =
-            (ContainerRef::of_client(namespace), crate::targets::CLIENT_LABEL);
-        self.client_pod(&container, &serde_json::json!({ label: value })).await.map(|()| container)
+        let container = ContainerRef::of_client(namespace);
+        let (label, value) = CLIENT_LABEL;
+        self.client_pod(&container, &json!({ label: value })).await?;
+        Ok(container)
     }
 
     async fn client_with_labels(
@@ -448,12 +547,13 @@ impl Target for Scenario {
         let namespace = self
             .namespace(&container.namespace)
             .ok_or_else(|| TargetError::Missing(container.to_string()))?;
+
         let Access { kubeconfig, context } = &self.cluster.given.access;
-        let (pod, name) = (&container.pod, &container.container);
         Ok(format!(
-            "kubectl --kubeconfig {} --context {context} exec -it -n {namespace} {pod} -c {name} \
-             -- sh",
-            kubeconfig.display()
+            "kubectl --kubeconfig {} --context {context} exec -it -n {namespace} {} -c {} -- sh",
+            kubeconfig.display(),
+            container.pod,
+            container.container
         ))
     }
 
@@ -463,66 +563,33 @@ impl Target for Scenario {
         }
         let namespaces = take(&mut self.held().namespaces);
         let objects = take(&mut self.held().objects);
-        let mut first = self.put_back().await;
-        match self.cluster.lent_namespace() {
-            Some(lent) => {
-                let [_, (label, value)] = self.names.labels();
-                let emptied = lent.empty(&format!("{label}={value}")).await;
-                first =
-                    first.and(emptied.map_err(|error| broken("taking the scenario down", error)));
-            }
-            None => {
-                for namespace in &namespaces {
-                    first = first.and(self.cluster.let_go(&self.names.namespace(namespace)).await);
-                }
-            }
-        }
+
+        // Every stage runs even if an earlier one fails. The first error is returned.
+        let mut result = self.put_back().await;
+        result = result.and(self.clean_up_namespaces(&namespaces).await);
         for (kind, name) in objects {
-            first = first.and(self.cluster.leave(&kind, &name).await);
+            result = result.and(self.cluster.leave(&kind, &name).await);
         }
-        first
+        result
     }
 }
 
-impl Scenario {
-    /// In a namespace that was lent, an object is this scenario's to change that bears its labels
-    /// or was made by one that does.
-    async fn may_change(
-        &self,
-        kind: &Kind,
-        key: &ObjectKey,
-        namespace: &str,
-    ) -> Result<(), TargetError> {
-        if self.cluster.given.lent.is_none() || !kind.namespaced {
-            return Ok(());
-        }
-        let (mut kind, mut name) = (kind, key.name.clone());
-        loop {
-            let Some(there) = self.watches.get(kind, namespace, &name).await? else {
-                return Ok(());
-            };
-            if self.names.is_ours(&there) {
-                return Ok(());
-            }
-            let maker = json::controller(&there).ok_or_else(|| not_ours(key))?;
-            kind = self.cluster.kinds.of(maker).ok_or_else(|| not_ours(key))?;
-            json::text(maker, "/name").clone_into(&mut name);
-        }
-    }
-
-    /// Whether an object belongs to the whole cluster and not to this scenario.
-    fn is_of_the_cluster(&self, kind: &Kind, key: &ObjectKey, name: &str) -> bool {
-        !kind.namespaced
-            && key.kind != "Namespace"
-            && !self.held().objects.contains(&(key.kind.clone(), name.to_owned()))
-    }
+/// Whether a journal entry starts `node` again.
+fn starts_node(entry: &Healing, node: &str) -> bool {
+    matches!(entry, Healing::StartNodes { nodes } if nodes.iter().any(|stopped| stopped == node))
 }
 
-/// A namespace as it is found that was lent.
-fn active(name: &str) -> Value {
-    json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name }, "status": { "phase": "Active" } })
+/// Returns the Namespace object that steps see in place of the namespace of `--namespace`.
+fn active_namespace(name: &str) -> Value {
+    json!({
+        "apiVersion": "v1",
+        "kind": "Namespace",
+        "metadata": { "name": name },
+        "status": { "phase": "Active" },
+    })
 }
 
+/// Returns the error for an attempt to change an object that the scenario does not own.
 pub(super) fn not_ours(key: &ObjectKey) -> TargetError {
     broken(
         format!("changing {key}"),

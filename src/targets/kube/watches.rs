@@ -1,4 +1,8 @@
-//! A cache of live objects, fed by watches: steps read it, so that no poll asks the API server.
+//! A cache of live objects that Kubernetes watches keep up to date.
+//!
+//! Steps poll this cache instead of the API server. The watch for a kind in a namespace starts at
+//! the first read. After a write, the caller waits for the watch to report it, so that later reads
+//! see the change.
 
 use super::{error::broken, kinds::Kind};
 use crate::{
@@ -6,6 +10,7 @@ use crate::{
     manifest::json::list,
     targets::TargetError,
 };
+use anyhow::anyhow;
 use futures::StreamExt as _;
 use kube::{
     core::DynamicObject,
@@ -15,83 +20,101 @@ use serde_json::Value;
 use std::{
     collections::BTreeMap,
     pin::pin,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 use tokio::{sync::watch, task::JoinSet};
 
-/// How long a read waits for an API server that does not answer, as one that is restarted.
-const SILENCE: Duration = Duration::from_secs(90);
-/// How long the server takes at most to report a write.
-const ECHO: Duration = Duration::from_secs(20);
-/// As often as the server says no until it is believed: three seconds long.
-const DENIALS: u32 = 6;
-/// Between two attempts at a server that is gone.
-const AGAIN: Duration = Duration::from_millis(500);
+/// How long a read waits for an API server that does not answer, for example during a restart.
+const READ_TIMEOUT: Duration = Duration::from_secs(90);
+/// How long a watch may take to report one of our writes.
+const WRITE_REPORT_TIMEOUT: Duration = Duration::from_secs(20);
+/// Reads fail after the API server has denied a watch this many times in a row, which takes three
+/// seconds. A starting server denies it once or twice, until it has loaded its access rules.
+const MAX_DENIALS: u32 = 6;
+const RECONNECT_DELAY: Duration = Duration::from_millis(500);
 
-/// The watches of one scenario: one for each kind and namespace that was asked for.
+/// The watches of one scenario: one for each kind and namespace that has been read.
 #[derive(Default)]
 pub(super) struct Watches {
     changes: watch::Sender<u64>,
-    open: Mutex<Open>,
+    open: Mutex<OpenWatches>,
 }
 
 #[derive(Default)]
-struct Open {
-    states: BTreeMap<(String, String), watch::Receiver<State>>,
-    /// End with this.
+struct OpenWatches {
+    caches: BTreeMap<WatchKey, watch::Receiver<WatchCache>>,
+    /// The tasks that fill the caches. Dropping the set aborts them.
     tasks: JoinSet<()>,
 }
 
-/// What is known of one kind in one namespace.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct WatchKey {
+    /// The API version and the kind, such as `v1/Pod`.
+    kind: String,
+    /// Empty for a cluster-scoped kind.
+    namespace: String,
+}
+
+impl WatchKey {
+    fn new(kind: &Kind, namespace: &str) -> Self {
+        Self {
+            kind: format!("{}/{}", kind.resource.api_version, kind.resource.kind),
+            namespace: if kind.namespaced { namespace.to_owned() } else { String::new() },
+        }
+    }
+}
+
+/// The objects of one kind in one namespace, and the health of their watch.
 #[derive(Default)]
-struct State {
-    /// By name.
+struct WatchCache {
+    /// The objects by name.
     objects: BTreeMap<String, Arc<Value>>,
-    /// The newest `resourceVersion` that was seen.
+    /// The highest `resourceVersion` seen so far.
     version: u64,
-    /// The server is being heard.
-    fresh: bool,
-    /// The last thing that kept it from being heard.
-    problem: String,
-    /// How often in a row the server has said no: once or twice it does so while it starts and does
-    /// not know its own rules yet.
+    /// Whether the watch is connected and has delivered its initial list.
+    is_synced: bool,
+    /// The error that last broke the watch.
+    last_error: String,
+    /// How many times in a row the API server has denied the watch.
     denials: u32,
 }
 
 impl Watches {
-    /// A counter that moves with each change.
+    /// Returns a counter that increases with each event of any watch.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// Ends all watches: the next read starts them again. What is heard of a server without power
-    /// is nothing, not even its end.
+    /// Stops all watches. The next read starts them again.
+    ///
+    /// This is needed after a power cut, because the API server does not close its connections.
     pub(super) fn forget(&self) {
-        *self.lock() = Open::default();
+        *self.lock() = OpenWatches::default();
     }
 
-    /// The live object of a name.
+    /// Returns the live object with this name, or `None` if it does not exist.
     pub(super) async fn get(
         &self,
         kind: &Kind,
         namespace: &str,
         name: &str,
     ) -> Result<Option<Arc<Value>>, TargetError> {
-        self.read(kind, namespace, |state| state.objects.get(name).cloned()).await
+        self.read(kind, namespace, |cache| cache.objects.get(name).cloned()).await
     }
 
-    /// All live objects of a kind in a namespace of the cluster, or of a kind that is in none
-    /// (`""`).
+    /// Returns all live objects of a kind. `namespace` is the name on the cluster, or `""` for a
+    /// cluster-scoped kind.
     pub(super) async fn list(
         &self,
         kind: &Kind,
         namespace: &str,
     ) -> Result<Vec<Arc<Value>>, TargetError> {
-        self.read(kind, namespace, |state| state.objects.values().cloned().collect()).await
+        self.read(kind, namespace, |cache| cache.objects.values().cloned().collect()).await
     }
 
-    /// Waits until the server has reported a write of ours, so that later reads see it.
+    /// Waits until the cache has reached the `resourceVersion` of a write, so that later reads see
+    /// the write. Returns at once if the version is missing or not a number.
     pub(super) async fn seen(
         &self,
         kind: &Kind,
@@ -101,10 +124,10 @@ impl Watches {
         let Some(version) = version.and_then(|version| version.parse::<u64>().ok()) else {
             return Ok(());
         };
-        self.echo(kind, namespace, |state| state.version >= version).await
+        self.wait_for_write(kind, namespace, |cache| cache.version >= version).await
     }
 
-    /// Waits until the server has reported that an object is gone, or is another.
+    /// Waits until the object with this `uid` has been deleted or replaced.
     pub(super) async fn gone(
         &self,
         kind: &Kind,
@@ -112,13 +135,10 @@ impl Watches {
         name: &str,
         uid: &Value,
     ) -> Result<(), TargetError> {
-        self.echo(kind, namespace, |state| {
-            state.objects.get(name).is_none_or(|now| now["metadata"]["uid"] != *uid)
-        })
-        .await
+        self.wait_for_write(kind, namespace, |cache| cache.instance(name, uid).is_none()).await
     }
 
-    /// Waits until the server has reported that an object has begun to end, or more.
+    /// Waits until the object with this `uid` is terminating, or has been deleted or replaced.
     pub(super) async fn ending(
         &self,
         kind: &Kind,
@@ -126,183 +146,211 @@ impl Watches {
         name: &str,
         uid: &Value,
     ) -> Result<(), TargetError> {
-        let is_ending = |now: &Arc<Value>| {
-            now["metadata"]["uid"] != *uid || !now["metadata"]["deletionTimestamp"].is_null()
-        };
-        self.echo(kind, namespace, |state| state.objects.get(name).is_none_or(is_ending)).await
+        self.wait_for_write(kind, namespace, |cache| {
+            cache.instance(name, uid).is_none_or(is_terminating)
+        })
+        .await
     }
 
-    async fn echo(
+    /// Waits until the cache is synced and `shows_write` holds for it.
+    async fn wait_for_write(
         &self,
         kind: &Kind,
         namespace: &str,
-        has_arrived: impl Fn(&State) -> bool,
+        shows_write: impl Fn(&WatchCache) -> bool,
     ) -> Result<(), TargetError> {
-        let key = key(kind, namespace);
-        // A kind that was not read yet is listed at its first read.
-        let Some(mut state) = self.lock().states.get(&key).cloned() else { return Ok(()) };
-        let what = format!("the API server to tell of a change of a {}", kind.resource.kind);
-        match at_most(ECHO, &what, state.wait_for(|state| state.fresh && has_arrived(state))).await
-        {
+        let key = WatchKey::new(kind, namespace);
+        // Without a watch there is no stale cache: the first read will list the kind.
+        let Some(mut receiver) = self.lock().caches.get(&key).cloned() else { return Ok(()) };
+
+        let goal = format!("the API server to tell of a change of a {}", kind.resource.kind);
+        let reported = receiver.wait_for(|cache| cache.is_synced && shows_write(cache));
+        match at_most(WRITE_REPORT_TIMEOUT, &goal, reported).await {
             Some(Ok(_)) => Ok(()),
-            Some(Err(closed)) => Err(broken(what, closed)),
-            None => Err(broken(what, anyhow::anyhow!("it has not within {} s", ECHO.as_secs()))),
+            Some(Err(closed)) => Err(broken(goal, closed)),
+            None => {
+                let seconds = WRITE_REPORT_TIMEOUT.as_secs();
+                Err(broken(goal, anyhow!("it has not within {seconds} s")))
+            }
         }
     }
 
+    /// Waits until the cache is synced, and returns what `select` takes from it.
     async fn read<T>(
         &self,
         kind: &Kind,
         namespace: &str,
-        look: impl Fn(&State) -> T,
+        select: impl Fn(&WatchCache) -> T,
     ) -> Result<T, TargetError> {
-        let mut state = self.state(kind, namespace);
-        let doing = || format!("watching objects of kind {}", kind.resource.kind);
-        let heard = state.wait_for(|state| state.fresh || state.denials >= DENIALS);
-        match at_most(SILENCE, "the API server to answer", heard).await {
-            Some(Ok(state)) if state.fresh => return Ok(look(&state)),
-            Some(Ok(state)) => return Err(broken(doing(), anyhow::anyhow!("{}", state.problem))),
-            Some(Err(closed)) => return Err(broken(doing(), closed)),
+        let mut receiver = self.get_or_start(kind, namespace);
+        let action = || format!("watching objects of kind {}", kind.resource.kind);
+
+        let answered = receiver.wait_for(|cache| cache.is_synced || cache.denials >= MAX_DENIALS);
+        match at_most(READ_TIMEOUT, "the API server to answer", answered).await {
+            Some(Ok(cache)) if cache.is_synced => return Ok(select(&cache)),
+            Some(Ok(cache)) => return Err(broken(action(), anyhow!("{}", cache.last_error))),
+            Some(Err(closed)) => return Err(broken(action(), closed)),
             None => {}
         }
-        let problem = &state.borrow().problem;
-        Err(broken(
-            doing(),
-            anyhow::anyhow!("the API server was silent for {} s: {problem}", SILENCE.as_secs()),
-        ))
+
+        let seconds = READ_TIMEOUT.as_secs();
+        let last_error = &receiver.borrow().last_error;
+        Err(broken(action(), anyhow!("the API server was silent for {seconds} s: {last_error}")))
     }
 
-    fn state(&self, kind: &Kind, namespace: &str) -> watch::Receiver<State> {
+    /// Returns the cache for a kind in a namespace, and starts its watch if there is none yet.
+    fn get_or_start(&self, kind: &Kind, namespace: &str) -> watch::Receiver<WatchCache> {
+        let key = WatchKey::new(kind, namespace);
         let mut open = self.lock();
-        if let Some(known) = open.states.get(&key(kind, namespace)) {
-            return known.clone();
+        if let Some(receiver) = open.caches.get(&key) {
+            return receiver.clone();
         }
-        let (sender, receiver) = watch::channel(State::default());
-        open.tasks.spawn(follow(kind.clone(), namespace.to_owned(), sender, self.changes.clone()));
-        open.states.insert(key(kind, namespace), receiver.clone());
+
+        let (sender, receiver) = watch::channel(WatchCache::default());
+        let task = watch_forever(kind.clone(), namespace.to_owned(), sender, self.changes.clone());
+        open.tasks.spawn(task);
+        open.caches.insert(key, receiver.clone());
         receiver
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Open> {
+    fn lock(&self) -> MutexGuard<'_, OpenWatches> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn key(kind: &Kind, namespace: &str) -> (String, String) {
-    (
-        format!("{}/{}", kind.resource.api_version, kind.resource.kind),
-        if kind.namespaced { namespace.to_owned() } else { String::new() },
-    )
+fn is_terminating(object: &Value) -> bool {
+    !object["metadata"]["deletionTimestamp"].is_null()
 }
 
-/// Listens to one kind for good. After a break everything is listed again: what was missed is then
-/// known as well.
-async fn follow(
+/// Keeps a cache up to date. After an error it lists all objects again, to catch up on missed
+/// events.
+async fn watch_forever(
     kind: Kind,
     namespace: String,
-    state: watch::Sender<State>,
+    cache: watch::Sender<WatchCache>,
     changes: watch::Sender<u64>,
 ) {
     loop {
-        let mut stream = pin!(watcher(kind.api(&namespace), watcher::Config::default()));
-        let mut listed = Vec::new();
-        while let Some(event) = stream.next().await {
-            let lost = event.is_err();
-            state.send_modify(|state| match event {
-                Ok(event) => state.take(event, &mut listed, &kind),
-                Err(error) => state.lose(&error),
+        let mut events = pin!(watcher(kind.api(&namespace), watcher::Config::default()));
+        let mut initial_list = Vec::new();
+        while let Some(event) = events.next().await {
+            let is_broken = event.is_err();
+            cache.send_modify(|cache| match event {
+                Ok(event) => cache.apply_event(event, &mut initial_list, &kind),
+                Err(error) => cache.record_error(&error),
             });
             changes.send_modify(|count| *count += 1);
-            if lost {
+            if is_broken {
                 break;
             }
         }
-        pause(AGAIN).await;
+
+        pause(RECONNECT_DELAY).await;
     }
 }
 
-impl State {
-    fn take(&mut self, event: Event<DynamicObject>, listed: &mut Vec<DynamicObject>, kind: &Kind) {
+impl WatchCache {
+    /// Returns the object with this name, unless it has another `uid`.
+    fn instance(&self, name: &str, uid: &Value) -> Option<&Value> {
+        let object: &Value = self.objects.get(name)?.as_ref();
+        (object["metadata"]["uid"] == *uid).then_some(object)
+    }
+
+    /// Applies one watch event. The objects of the initial list are collected in `initial_list`,
+    /// and replace the cached objects once that list is complete.
+    fn apply_event(
+        &mut self,
+        event: Event<DynamicObject>,
+        initial_list: &mut Vec<DynamicObject>,
+        kind: &Kind,
+    ) {
         match event {
-            Event::Init => listed.clear(),
-            Event::InitApply(object) => listed.push(object),
+            Event::Init => initial_list.clear(),
+            Event::InitApply(object) => initial_list.push(object),
             Event::InitDone => {
                 self.objects.clear();
-                for object in listed.drain(..) {
-                    self.put(&object, kind);
+                for object in initial_list.drain(..) {
+                    self.store(&object, kind);
                 }
-                self.fresh = true;
+                self.is_synced = true;
                 self.denials = 0;
             }
-            Event::Apply(object) => self.put(&object, kind),
+            Event::Apply(object) => self.store(&object, kind),
             Event::Delete(object) => {
-                self.see(&object);
+                self.advance_version(&object);
                 self.objects.remove(object.metadata.name.as_deref().unwrap_or_default());
             }
         }
     }
 
-    fn put(&mut self, object: &DynamicObject, kind: &Kind) {
-        self.see(object);
-        let (name, mut json) =
-            (object.metadata.name.clone().unwrap_or_default(), kind.json(object));
-        if let Some(before) = self
-            .objects
-            .get(&name)
-            .filter(|before| before["metadata"]["uid"] == json["metadata"]["uid"])
-        {
-            keep_last_exits(before, &mut json);
+    fn store(&mut self, object: &DynamicObject, kind: &Kind) {
+        self.advance_version(object);
+
+        let name = object.metadata.name.clone().unwrap_or_default();
+        let mut json = kind.json(object);
+        if let Some(previous) = self.instance(&name, &json["metadata"]["uid"]) {
+            keep_last_exits(previous, &mut json);
         }
         self.objects.insert(name, Arc::new(json));
     }
 
-    /// Numbers by Kubernetes' own storage, which only grow; where they are none, nothing is waited
-    /// for.
-    fn see(&mut self, object: &DynamicObject) {
+    /// With Kubernetes' own storage, resource versions are increasing numbers. Other versions are
+    /// ignored, and no write waits for them.
+    fn advance_version(&mut self, object: &DynamicObject) {
         let version =
             object.metadata.resource_version.as_deref().and_then(|version| version.parse().ok());
         self.version = self.version.max(version.unwrap_or(0));
     }
 
-    fn lose(&mut self, error: &watcher::Error) {
-        self.fresh = false;
-        self.problem = error.to_string();
-        let (watcher::Error::InitialListFailed(cause) | watcher::Error::WatchStartFailed(cause)) =
+    fn record_error(&mut self, error: &watcher::Error) {
+        self.is_synced = false;
+        self.last_error = error.to_string();
+
+        if let watcher::Error::InitialListFailed(cause) | watcher::Error::WatchStartFailed(cause) =
             error
-        else {
-            return;
-        };
-        let denied = matches!(cause, kube::Error::Api(status) if status.is_forbidden() || status.is_not_found());
-        self.denials = if denied { self.denials + 1 } else { 0 };
+        {
+            self.denials = if is_denial(cause) { self.denials + 1 } else { 0 };
+        }
     }
 }
 
-/// A kubelet forgets how a container ended if its garbage collection runs during the restart.
-fn keep_last_exits(before: &Value, pod: &mut Value) {
-    let statuses = pod
-        .pointer_mut("/status/containerStatuses")
-        .and_then(Value::as_array_mut)
-        .into_iter()
-        .flatten();
-    for status in statuses.filter(|status| status["lastState"]["terminated"].is_null()) {
-        let Some(earlier) = list(before, "/status/containerStatuses")
-            .iter()
-            .find(|earlier| earlier["name"] == status["name"])
-        else {
-            continue;
-        };
-        // While it waits for its restart, the last state is that of the current run.
-        let state = match status["restartCount"].as_u64().zip(earlier["restartCount"].as_u64()) {
-            Some((now, then)) if now == then + 1 && earlier["state"]["waiting"].is_null() => {
-                &earlier["state"]
-            }
-            Some((now, then)) if now == then || now == then + 1 => &earlier["lastState"],
-            _ => continue,
-        };
-        if !state["terminated"].is_null() {
-            status["lastState"] = state.clone();
+fn is_denial(error: &kube::Error) -> bool {
+    matches!(error, kube::Error::Api(status) if status.is_forbidden() || status.is_not_found())
+}
+
+/// Fills in the `lastState` of the pod's containers from the previous version of the pod. A kubelet
+/// forgets how a container exited if its garbage collection runs during the restart.
+fn keep_last_exits(previous_pod: &Value, pod: &mut Value) {
+    let Some(Value::Array(statuses)) = pod.pointer_mut("/status/containerStatuses") else {
+        return;
+    };
+    for status in statuses {
+        let lacks_last_exit = status["lastState"]["terminated"].is_null();
+        if lacks_last_exit && let Some(exit) = last_exit_in(previous_pod, status) {
+            status["lastState"] = exit.clone();
         }
     }
+}
+
+/// Returns the terminated state that `previous_pod` has for the container's run before the one that
+/// `status` describes.
+fn last_exit_in<'a>(previous_pod: &'a Value, status: &Value) -> Option<&'a Value> {
+    let previous = list(previous_pod, "/status/containerStatuses")
+        .iter()
+        .find(|previous| previous["name"] == status["name"])?;
+    let restarts = status["restartCount"].as_u64()?;
+    let previous_restarts = previous["restartCount"].as_u64()?;
+
+    // While a container waits for its restart, `lastState` describes the run that has just ended.
+    let was_waiting = !previous["state"]["waiting"].is_null();
+    let state = match restarts.checked_sub(previous_restarts) {
+        Some(1) if !was_waiting => &previous["state"],
+        Some(0 | 1) => &previous["lastState"],
+        _ => return None,
+    };
+
+    let is_terminated = !state["terminated"].is_null();
+    is_terminated.then_some(state)
 }
 
 #[cfg(test)]

@@ -1,47 +1,51 @@
-//! Which nodes are for what is tested, and which of them the cluster can do without.
+//! Tells worker nodes from the nodes that are reserved for the control plane or for clients, and
+//! decides which nodes a cluster can lose.
 
 use crate::manifest::json;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The label of the node that runs the clients and nothing that is tested, where there is one. It
-/// may be the key of its taint too.
+/// The label of the observer node, which runs the clients and none of the pods under test. It may
+/// also be the key of that node's taint. Not every cluster has an observer node.
 pub(super) const OBSERVER: &str = "redis-conformance.io/observer";
-/// The label of a node that runs a control plane, and the key of the taint that keeps pods away
-/// from it.
+/// The label of a control plane node, and the key of the taint that keeps pods off it.
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
-/// With fewer a control plane does not outlive the loss of one.
-const QUORUM: usize = 3;
+/// A control plane needs at least this many nodes to survive the loss of one.
+const MIN_REDUNDANT_CONTROL_PLANE: usize = 3;
 
-/// The tolerations of a pod that runs on the clients' node. That node may run the control plane.
+/// Returns the tolerations for a pod on the observer node, which may also run the control plane.
 pub(super) fn tolerations(has_observer: bool) -> Value {
-    [OBSERVER]
-        .into_iter()
-        .chain(has_observer.then_some(CONTROL_PLANE))
-        .map(|key| json!({ "key": key, "operator": "Exists" }))
-        .collect()
+    let mut taints = vec![OBSERVER];
+    if has_observer {
+        taints.push(CONTROL_PLANE);
+    }
+    taints.into_iter().map(|key| json!({ "key": key, "operator": "Exists" })).collect()
 }
 
-/// Whether an object is a node that is for the control plane or for clients alone: how a cluster is
-/// run is no matter of what runs on it.
+/// Whether the object is a node that is reserved for the control plane or for clients. Scenarios do
+/// not see such nodes, because they do not concern the workloads under test.
 pub(super) fn is_apart(object: &Value) -> bool {
-    let is_tainted = || {
-        json::list(object, "/spec/taints")
-            .iter()
-            .any(|taint| taint["key"] == CONTROL_PLANE && taint["effect"] == "NoSchedule")
-    };
-    object["kind"] == "Node" && (json::labels(object).contains_key(OBSERVER) || is_tainted())
+    if object["kind"] != "Node" {
+        return false;
+    }
+    json::labels(object).contains_key(OBSERVER) || has_control_plane_taint(object)
 }
 
-/// Whether the cluster outlives the loss of a node: one that takes pods may run its API server as
-/// well.
-pub(super) fn leaves_a_control_plane(nodes: &[Arc<Value>], lost: &str) -> bool {
-    let planes: Vec<&str> = nodes
+fn has_control_plane_taint(node: &Value) -> bool {
+    json::list(node, "/spec/taints")
+        .iter()
+        .any(|taint| taint["key"] == CONTROL_PLANE && taint["effect"] == "NoSchedule")
+}
+
+/// Whether the control plane survives the loss of `lost_node`. A node that accepts pods may also
+/// run the API server.
+pub(super) fn leaves_a_control_plane(nodes: &[Arc<Value>], lost_node: &str) -> bool {
+    let control_plane: Vec<&str> = nodes
         .iter()
         .filter(|node| json::labels(node).contains_key(CONTROL_PLANE))
         .map(|node| json::text(node, "/metadata/name"))
         .collect();
-    !planes.contains(&lost) || planes.len() >= QUORUM
+    !control_plane.contains(&lost_node) || control_plane.len() >= MIN_REDUNDANT_CONTROL_PLANE
 }
 
 #[cfg(test)]

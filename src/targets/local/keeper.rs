@@ -1,7 +1,9 @@
-//! The keeper: it owns the user namespace and the run directory, starts the node, and clears up
-//! when node or outer process is gone.
+//! The keeper process: owns the user namespace and the run directory, starts the node, and cleans
+//! up when the node or the outer process is gone.
 //!
-//! It stays outside the node's PID namespace, so that it lives on when everything within is killed.
+//! A run has three processes. The user starts the outer process, which starts the keeper, which
+//! starts the node. The keeper stays outside the node's PID namespace, so it survives when
+//! everything in that namespace is killed.
 
 use super::{
     process, run_directory,
@@ -32,53 +34,138 @@ use std::{
     time::Duration,
 };
 
-/// How long a node may take to start on a loaded machine.
-const HEARING: Duration = Duration::from_secs(20);
-/// The outer process is gone.
+/// How long a node may take to install its signal handlers on a loaded machine.
+const HANDLER_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long a node may take to write its report after a second SIGTERM.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The signal that the kernel sends to the keeper when the outer process dies.
 const ORPHANED: Signal = Signal::SIGUSR1;
+/// The exit code of a process that SIGKILL ended.
+const EXIT_KILLED: u8 = 137;
+/// The exit code of a process that SIGINT ended.
+const EXIT_INTERRUPTED: u8 = 130;
 
-/// What the outer process passes to its keeper.
+/// The arguments that the outer process passes to its keeper.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(super) struct Orders {
-    /// Where the status lines go.
+    /// The file descriptor to write status lines to.
     pub(super) status: i32,
-    /// Where the word comes from that the id maps are written.
+    /// The file descriptor on which the outer process confirms that it has written the id maps.
     pub(super) go: i32,
-    /// The outer process.
+    /// The PID of the outer process.
     pub(super) outer: i32,
-    /// Where run directories are made.
+    /// The parent of the run directories.
     pub(super) base: PathBuf,
-    /// Only remove what killed keepers left.
+    /// Whether to only remove the run directories of killed keepers, and start no node.
     pub(super) sweep: bool,
 }
 
-/// Runs the keeper.
+/// An error of the keeper, which it reports to the outer process.
+struct KeeperFailure {
+    stage: Stage,
+    /// The action that failed, such as "blocking signals".
+    action: &'static str,
+    error: io::Error,
+}
+
+impl KeeperFailure {
+    fn outer_process_gone() -> Self {
+        let error = io::Error::other("the outer process is gone");
+        Self { stage: Stage::Start, action: "starting", error }
+    }
+}
+
+/// Returns a function for `map_err` that adds the stage and the action to an error.
+fn failed_at<E: Into<io::Error>>(
+    stage: Stage,
+    action: &'static str,
+) -> impl FnOnce(E) -> KeeperFailure {
+    move |error| KeeperFailure { stage, action, error: error.into() }
+}
+
+/// The main function of the keeper. `arguments` are passed on to the node.
 pub(super) fn run(orders: &Orders, arguments: &[OsString]) -> ExitCode {
     process::name_process(c"conform-keeper");
-    let mut status = match status::open_inherited(orders.status, true, true) {
-        Ok(status) => status,
+
+    // Opened for writing. The inherited descriptor stays open, because the node needs it too.
+    let mut status_pipe = match status::open_inherited(orders.status, true, true) {
+        Ok(pipe) => pipe,
         Err(error) => {
             eprintln!("redis-conformance: the keeper cannot report: {error}");
             return ExitCode::FAILURE;
         }
     };
-    match keep(orders, arguments, &mut status) {
+
+    match try_run(orders, arguments, &mut status_pipe) {
         Ok(code) => code,
-        Err((stage, doing, error)) => {
-            status::write_status(&mut status, &Status::failed(stage, doing, &error));
+        Err(KeeperFailure { stage, action, error }) => {
+            status::write_status(&mut status_pipe, &Status::failed(stage, action, &error));
             ExitCode::FAILURE
         }
     }
 }
 
-type Failed = (Stage, &'static str, io::Error);
+fn try_run(
+    orders: &Orders,
+    arguments: &[OsString],
+    status_pipe: &mut File,
+) -> Result<ExitCode, KeeperFailure> {
+    let single_user_reason = enter_user_namespace(orders, status_pipe)?;
+    let signals = block_signals()?;
+    set_pdeathsig(ORPHANED)
+        .map_err(failed_at(Stage::Start, "asking for word of the outer process"))?;
 
-fn at<E: Into<io::Error>>(stage: Stage, doing: &'static str) -> impl FnOnce(E) -> Failed {
-    move |error| (stage, doing, error.into())
+    let (swept, failed) = run_directory::sweep(&orders.base);
+    tracing::debug!(?swept, ?failed, "swept");
+    if orders.sweep {
+        return Ok(report_sweep(&swept, &failed));
+    }
+
+    let directory = RunDirectory::create(&orders.base)
+        .map_err(failed_at(Stage::RunDirectory, "making the run directory"))?;
+    let node_result = run_node(orders, &single_user_reason, directory.path(), arguments, &signals);
+
+    // Clean up even if the node failed, but report the node's failure first.
+    if let Err(error) = remove_leftovers() {
+        eprintln!("redis-conformance: the cache of images cannot be cleaned up: {error}");
+    }
+    let removal_result = directory.remove();
+    let code = node_result?;
+    removal_result.map_err(failed_at(Stage::RunDirectory, "removing the run directory"))?;
+    Ok(ExitCode::from(code))
 }
 
-fn keep(orders: &Orders, arguments: &[OsString], status: &mut File) -> Result<ExitCode, Failed> {
-    let reason = enter_user_namespace(orders, status)?;
+/// Creates the user namespace and waits for its id maps. Returns the reason why only a single user
+/// is mapped, or an empty string if many are.
+fn enter_user_namespace(orders: &Orders, status_pipe: &mut File) -> Result<String, KeeperFailure> {
+    // Opened for reading. The inherited descriptor is closed.
+    let mut go_pipe = status::open_inherited(orders.go, false, false)
+        .map_err(failed_at(Stage::Start, "opening the outer process's pipe"))?;
+    unshare(CloneFlags::CLONE_NEWUSER)
+        .map_err(failed_at(Stage::UserNamespace, "making a user namespace"))?;
+
+    // This follows `unshare`, which may clear the setting. SIGKILL is enough for now, because there
+    // is nothing to clean up yet.
+    set_pdeathsig(Signal::SIGKILL)
+        .map_err(failed_at(Stage::Start, "asking to die with the outer process"))?;
+    if getppid() != Pid::from_raw(orders.outer) {
+        return Err(KeeperFailure::outer_process_gone());
+    }
+
+    // The outer process now writes the id maps, and replies when it is done.
+    status::write_status(status_pipe, &Status::Unshared);
+    let mut reply = String::new();
+    go_pipe
+        .read_to_string(&mut reply)
+        .map_err(failed_at(Stage::Start, "reading the outer process's word"))?;
+    match reply.strip_prefix("mapped:") {
+        Some(reason) => Ok(reason.to_owned()),
+        None => Err(KeeperFailure::outer_process_gone()),
+    }
+}
+
+/// Blocks the signals that [`supervise`] waits for, and returns them.
+fn block_signals() -> Result<SigSet, KeeperFailure> {
     let mut signals = SigSet::empty();
     for signal in [
         ORPHANED,
@@ -90,168 +177,159 @@ fn keep(orders: &Orders, arguments: &[OsString], status: &mut File) -> Result<Ex
     ] {
         signals.add(signal);
     }
-    signals.thread_set_mask().map_err(at(Stage::Start, "blocking signals"))?;
-    set_pdeathsig(ORPHANED).map_err(at(Stage::Start, "asking for word of the outer process"))?;
-    let (swept, failed) = run_directory::sweep(&orders.base);
-    tracing::debug!(?swept, ?failed, "swept");
-    if orders.sweep {
-        return Ok(report_sweep(&swept, &failed));
-    }
-    let directory = RunDirectory::create(&orders.base)
-        .map_err(at(Stage::RunDirectory, "making the run directory"))?;
-    let ended = run_node(orders, &reason, directory.path(), arguments, &signals);
-    if let Err(error) = remove_leftovers() {
-        eprintln!("redis-conformance: the cache of images cannot be cleaned up: {error}");
-    }
-    let removed = directory.remove().map_err(at(Stage::RunDirectory, "removing the run directory"));
-    let code = ended?;
-    removed?;
-    Ok(ExitCode::from(code))
+    signals.thread_set_mask().map_err(failed_at(Stage::Start, "blocking signals"))?;
+    Ok(signals)
 }
 
-/// `Ok(reason)`: empty, or why there is only a single user.
-fn enter_user_namespace(orders: &Orders, status: &mut File) -> Result<String, Failed> {
-    let mut go = status::open_inherited(orders.go, false, false)
-        .map_err(at(Stage::Start, "opening the outer process's pipe"))?;
-    unshare(CloneFlags::CLONE_NEWUSER)
-        .map_err(at(Stage::UserNamespace, "making a user namespace"))?;
-    // After unshare, which may clear it; until there is something to clear up, dying is enough.
-    set_pdeathsig(Signal::SIGKILL)
-        .map_err(at(Stage::Start, "asking to die with the outer process"))?;
-    if getppid() != Pid::from_raw(orders.outer) {
-        return Err((Stage::Start, "starting", io::Error::other("the outer process is gone")));
-    }
-    status::write_status(status, &Status::Unshared);
-    // Maps are written from outside; the word is the reason why they are small, if they are.
-    let mut reason = String::new();
-    go.read_to_string(&mut reason).map_err(at(Stage::Start, "reading the outer process's word"))?;
-    match reason.strip_prefix("mapped:") {
-        Some(reason) => Ok(reason.to_owned()),
-        None => Err((Stage::Start, "starting", io::Error::other("the outer process is gone"))),
-    }
-}
-
+/// Runs the node in a new PID namespace and returns its exit code.
 fn run_node(
     orders: &Orders,
-    reason: &str,
+    single_user_reason: &str,
     directory: &Path,
     arguments: &[OsString],
     signals: &SigSet,
-) -> Result<u8, Failed> {
-    unshare(CloneFlags::CLONE_NEWPID).map_err(at(Stage::PidNamespace, "making a PID namespace"))?;
-    let outer = Pid::from_raw(orders.outer);
-    let orders = this_node::Orders {
+) -> Result<u8, KeeperFailure> {
+    unshare(CloneFlags::CLONE_NEWPID)
+        .map_err(failed_at(Stage::PidNamespace, "making a PID namespace"))?;
+
+    let keeper_started = process::start_of(Path::new("/proc/self/stat"))
+        .map_err(failed_at(Stage::Start, "reading /proc/self/stat"))?;
+    let node_orders = this_node::Orders {
         status: orders.status,
         keeper: std::process::id(),
-        keeper_started: process::start_of(Path::new("/proc/self/stat"))
-            .map_err(at(Stage::Start, "reading /proc/self/stat"))?,
+        keeper_started,
         directory: directory.to_owned(),
-        single_user: reason.to_owned(),
+        single_user: single_user_reason.to_owned(),
         outer: orders.outer,
     };
-    // Temporary files of the run are part of it, so that a kill leaves none.
-    let temporary = directory.join("tmp");
+    let mut node = spawn_node(&node_orders, arguments)?;
+
+    // Checked after `set_pdeathsig`, so that an earlier death of the outer process is noticed too.
+    let outer_is_gone = getppid() != Pid::from_raw(orders.outer);
+    supervise(&mut node, signals, outer_is_gone)
+        .map_err(failed_at(Stage::Start, "waiting for the node"))
+}
+
+fn spawn_node(orders: &this_node::Orders, arguments: &[OsString]) -> Result<Child, KeeperFailure> {
+    // Temporary files go into the run directory, so that a killed run leaves none behind.
+    let temp_dir = orders.directory.join("tmp");
     std::fs::DirBuilder::new()
         .mode(0o700)
-        .create(&temporary)
-        .map_err(at(Stage::Start, "making a directory for temporary files"))?;
-    let mut node = Command::new("/proc/self/exe")
-        .env("TMPDIR", temporary)
+        .create(&temp_dir)
+        .map_err(failed_at(Stage::Start, "making a directory for temporary files"))?;
+
+    let orders_json = serde_json::to_string(orders)
+        .map_err(io::Error::other)
+        .map_err(failed_at(Stage::Start, "writing orders"))?;
+    Command::new("/proc/self/exe")
+        .env("TMPDIR", temp_dir)
         .arg(this_node::WITHIN)
-        .arg(
-            serde_json::to_string(&orders)
-                .map_err(|error| (Stage::Start, "writing orders", io::Error::other(error)))?,
-        )
+        .arg(orders_json)
         .args(arguments)
         .spawn()
-        .map_err(at(Stage::PidNamespace, "starting the node"))?;
-    // Asked for after the wish to hear of its death, so that a death in between is seen here.
-    let outer_gone = getppid() != outer;
-    watch(&mut node, signals, outer_gone).map_err(at(Stage::Start, "waiting for the node"))
+        .map_err(failed_at(Stage::PidNamespace, "starting the node"))
 }
 
-/// Passes the first signal on and waits for the orderly end; a second one, or the outer process's
-/// death, kills everything.
-fn watch(node: &mut Child, signals: &SigSet, outer_gone: bool) -> io::Result<u8> {
-    let mut asked = false;
-    if outer_gone {
+/// Waits for the node and returns its exit code.
+///
+/// The first signal is forwarded, so that the node stops gracefully. A second signal, or the death
+/// of the outer process, kills the node and everything in it.
+fn supervise(node: &mut Child, signals: &SigSet, outer_is_gone: bool) -> io::Result<u8> {
+    if outer_is_gone {
         node.kill()?;
     }
+
+    let mut has_forwarded = false;
     loop {
-        if let Some(ended) = node.try_wait()? {
-            return Ok(code(ended));
+        if let Some(exit_status) = node.try_wait()? {
+            return Ok(exit_code(exit_status));
         }
+
         match signals.wait()? {
             Signal::SIGCHLD => {}
-            signal if signal == ORPHANED || asked => {
-                // `timeout` sends SIGTERM to the program and again to its process group.
-                if signal == Signal::SIGTERM
-                    && let Some(ended) = await_end(node)?
-                {
-                    return Ok(code(ended));
-                }
-                node.kill()?;
-                node.wait()?;
-                return Ok(if signal == ORPHANED { 137 } else { 130 });
-            }
+            signal if signal == ORPHANED || has_forwarded => return force_stop(node, signal),
             signal => {
-                asked = true;
-                let node = process::pid_of(node)?;
-                on_signal(node, signal)?;
-                kill(node, signal)?;
+                has_forwarded = true;
+                let node_pid = process::pid_of(node)?;
+                wait_for_handler(node_pid, signal)?;
+                kill(node_pid, signal)?;
             }
         }
     }
 }
 
-/// Gives the node the time for its report.
-fn await_end(node: &mut Child) -> io::Result<Option<ExitStatus>> {
-    const REPORT: Duration = Duration::from_secs(5);
-    let began = std::time::Instant::now();
-    while node.try_wait()?.is_none() && began.elapsed() < REPORT {
+/// Kills the node because the keeper received `signal`. Returns the exit code of the run.
+fn force_stop(node: &mut Child, signal: Signal) -> io::Result<u8> {
+    // `timeout` sends SIGTERM twice: to the program, and again to its process group.
+    if signal == Signal::SIGTERM
+        && let Some(exit_status) = wait_for_report(node)?
+    {
+        return Ok(exit_code(exit_status));
+    }
+
+    node.kill()?;
+    node.wait()?;
+    Ok(if signal == ORPHANED { EXIT_KILLED } else { EXIT_INTERRUPTED })
+}
+
+/// Gives the node time to write its report and exit. `None` if it is still running.
+fn wait_for_report(node: &mut Child) -> io::Result<Option<ExitStatus>> {
+    let start = std::time::Instant::now();
+    while node.try_wait()?.is_none() && start.elapsed() < REPORT_TIMEOUT {
         crate::base::wait::block(Duration::from_millis(20));
     }
     node.try_wait()
 }
 
-/// Waits until the node has a handler for the signal: the kernel drops what the first process of a
-/// PID namespace does not handle, so that a Ctrl-C while it starts would be lost.
-fn on_signal(node: Pid, signal: Signal) -> io::Result<()> {
+/// Waits until the node has a handler for the signal.
+///
+/// The kernel drops signals that the first process of a PID namespace does not handle. Without this
+/// wait, a Ctrl-C during startup would be lost.
+fn wait_for_handler(node: Pid, signal: Signal) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-    let status = Path::new("/proc").join(node.to_string()).join("status");
-    let limit = Until::within(HEARING).every(Duration::from_millis(5));
-    let met: Result<(), TimedOut> =
-        runtime.block_on(limit.met(format!("the node to handle {signal}"), || async {
-            // One that has ended hears nothing, and nothing is lost.
-            let Ok(text) = std::fs::read_to_string(&status) else { return Ok(Look::Ready(())) };
-            let field =
-                |name: &str| text.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
-            let caught =
-                field("SigCgt:").and_then(|set| u64::from_str_radix(set, 16).ok()).unwrap_or(0);
-            let ended = field("State:").is_some_and(|state| state.starts_with('Z'));
-            Ok(if ended || caught >> (signal as i32 - 1) & 1 == 1 {
-                Look::Ready(())
-            } else {
-                Look::NotYet("it starts".into())
-            })
-        }));
-    if let Err(error) = met {
+    let status_file = Path::new("/proc").join(node.to_string()).join("status");
+
+    let poll = || async { Ok(poll_handler(&status_file, signal)) };
+    let wait = Until::within(HANDLER_TIMEOUT).every(Duration::from_millis(5));
+    let result: Result<(), TimedOut> =
+        runtime.block_on(wait.met(format!("the node to handle {signal}"), poll));
+    if let Err(error) = result {
         tracing::debug!(%error, "the signal is sent anyway");
     }
     Ok(())
 }
 
-fn code(ended: ExitStatus) -> u8 {
-    let code = ended.code().unwrap_or_else(|| 128 + ended.signal().unwrap_or(0));
+/// Ready when the process handles the signal, or has exited and so cannot miss it.
+fn poll_handler(status_file: &Path, signal: Signal) -> Look<()> {
+    let Ok(proc_status) = std::fs::read_to_string(status_file) else { return Look::Ready(()) };
+
+    // `SigCgt` is a hexadecimal mask of the handled signals. Signal 1 is the lowest bit.
+    let handled_mask = status_field(&proc_status, "SigCgt:")
+        .and_then(|mask| u64::from_str_radix(mask, 16).ok())
+        .unwrap_or(0);
+    let has_handler = (handled_mask >> (signal as i32 - 1)) & 1 == 1;
+    let is_zombie =
+        status_field(&proc_status, "State:").is_some_and(|state| state.starts_with('Z'));
+
+    if is_zombie || has_handler { Look::Ready(()) } else { Look::NotYet("it starts".into()) }
+}
+
+fn status_field<'a>(proc_status: &'a str, name: &str) -> Option<&'a str> {
+    proc_status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim)
+}
+
+/// Returns the exit code as a shell reports it: 128 + N for a process that signal N ended.
+fn exit_code(exit_status: ExitStatus) -> u8 {
+    let code = exit_status.code().unwrap_or_else(|| 128 + exit_status.signal().unwrap_or(0));
     u8::try_from(code).unwrap_or(u8::MAX)
 }
 
-fn report_sweep(swept: &[PathBuf], failed: &[String]) -> ExitCode {
+fn report_sweep(swept: &[PathBuf], failures: &[String]) -> ExitCode {
     for path in swept {
         println!("{}", path.display());
     }
-    for failure in failed {
+    for failure in failures {
         eprintln!("{failure}");
     }
-    if failed.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -1,7 +1,8 @@
-//! The directory of one run on disk, its lock, and the sweeping of those whose keeper was killed.
+//! Creates, locks and removes the directory of a run, and sweeps up the directories of killed runs.
 //!
-//! A run directory is in use exactly as long as its `lock` is held: the kernel lets go of it when
-//! the keeper dies, however it dies.
+//! A run directory is in use exactly as long as its `lock` file is locked. The kernel releases that
+//! lock when the keeper dies, however it dies. All run directories share a parent, the base, which
+//! has a `lock` file of its own.
 
 use crate::base::wait::{Look, TimedOut, Until};
 use nix::{
@@ -18,51 +19,94 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-/// The file in a run directory that names the control groups made for it, one a line.
+/// The file in a run directory that lists the run's cgroups, one per line.
 pub(super) const CGROUPS: &str = "cgroups";
 
-/// A run directory and the right to it.
+/// The directory of a run, locked for as long as this value lives.
 pub(super) struct RunDirectory {
     path: PathBuf,
     lock: Flock<fs::File>,
 }
 
-/// Where run directories are made, the best first.
-fn candidates() -> Vec<PathBuf> {
-    let own = format!("redis-conformance-{}", Uid::effective());
-    let mut all = Vec::new();
-    if let Some(state) = env::var_os("XDG_STATE_HOME").filter(|value| !value.is_empty()) {
-        all.push(Path::new(&state).join("redis-conformance"));
-    }
-    all.push(env::temp_dir().join(&own));
-    all.push(Path::new("/var/tmp").join(&own));
-    all.push(Path::new("/tmp").join(&own));
-    let mut seen = BTreeSet::new();
-    all.retain(|path| seen.insert(path.clone()));
-    all
+/// Where a file system keeps its files.
+enum BackingStorage {
+    Disk,
+    Memory,
 }
 
-/// Makes sure of the directory under which runs have theirs: on a disk where there is one, since
-/// files of a tmpfs would count as memory of the container that writes them.
+impl RunDirectory {
+    /// Creates and locks a new directory in `base`.
+    pub(super) fn create(base: &Path) -> io::Result<Self> {
+        // Prevents a sweep between creating the directory and locking it.
+        let _base_lock = lock_file(&base.join("lock"), FlockArg::LockExclusive)?;
+
+        let millis =
+            SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
+        let path = base.join(format!("run-{millis}-{}", process::id()));
+        fs::DirBuilder::new().mode(0o700).create(&path)?;
+
+        let lock = lock_file(&path.join("lock"), FlockArg::LockExclusiveNonblock)?
+            .ok_or_else(|| io::Error::other("locked by another run"))?;
+        Ok(Self { path, lock })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Removes the directory and the cgroups that it lists.
+    pub(super) fn remove(self) -> io::Result<()> {
+        let result = remove_with_cgroups(&self.path);
+        drop(self.lock);
+        result
+    }
+}
+
+/// Creates and returns the base for a new run directory.
+///
+/// A base on disk is preferred, because files on a tmpfs count as memory of the container that
+/// writes them.
 ///
 /// # Errors
-/// When none of the places can be written, with what each of them said.
+/// When no candidate is writable. The message has the error for each of them.
 pub(super) fn base() -> Result<PathBuf, String> {
-    let mut refused = Vec::new();
-    let mut usable = Vec::new();
-    for path in candidates() {
-        match own_directory(&path) {
-            Ok(true) => return Ok(path),
-            Ok(false) => usable.push(path),
-            Err(error) => refused.push(format!("{}: {error}", path.display())),
+    let mut errors = Vec::new();
+    let mut in_memory = Vec::new();
+    for path in candidate_bases() {
+        match prepare_base(&path) {
+            Ok(BackingStorage::Disk) => return Ok(path),
+            Ok(BackingStorage::Memory) => in_memory.push(path),
+            Err(error) => errors.push(format!("{}: {error}", path.display())),
         }
     }
-    usable.into_iter().next().ok_or_else(|| refused.join("; "))
+    in_memory.into_iter().next().ok_or_else(|| errors.join("; "))
 }
 
-/// Makes the directory ours alone; `false` when it lies in memory.
-fn own_directory(path: &Path) -> io::Result<bool> {
+/// Returns all existing bases that may hold run directories of this user.
+pub(super) fn bases() -> Vec<PathBuf> {
+    candidate_bases().into_iter().filter(|path| path.is_dir()).collect()
+}
+
+/// Returns the possible bases, the best first.
+fn candidate_bases() -> Vec<PathBuf> {
+    let per_user_name = format!("redis-conformance-{}", Uid::effective());
+    let mut candidates = Vec::new();
+    if let Some(state_home) = env::var_os("XDG_STATE_HOME").filter(|value| !value.is_empty()) {
+        candidates.push(Path::new(&state_home).join("redis-conformance"));
+    }
+    candidates.push(env::temp_dir().join(&per_user_name));
+    candidates.push(Path::new("/var/tmp").join(&per_user_name));
+    candidates.push(Path::new("/tmp").join(&per_user_name));
+
+    let mut seen = BTreeSet::new();
+    candidates.retain(|path| seen.insert(path.clone()));
+    candidates
+}
+
+/// Creates the base as a private directory, and checks that this user owns it and can write to it.
+fn prepare_base(path: &Path) -> io::Result<BackingStorage> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path)?;
+
     let metadata = fs::symlink_metadata(path)?;
     if !metadata.is_dir() || metadata.uid() != Uid::effective().as_raw() {
         return Err(io::Error::other("belongs to another user"));
@@ -70,130 +114,108 @@ fn own_directory(path: &Path) -> io::Result<bool> {
     if nix::unistd::access(path, nix::unistd::AccessFlags::W_OK).is_err() {
         return Err(io::Error::from(io::ErrorKind::PermissionDenied));
     }
-    Ok(statfs::statfs(path)?.filesystem_type() != TMPFS_MAGIC)
+
+    let is_tmpfs = statfs::statfs(path)?.filesystem_type() == TMPFS_MAGIC;
+    Ok(if is_tmpfs { BackingStorage::Memory } else { BackingStorage::Disk })
 }
 
-fn locked(path: &Path, how: FlockArg) -> io::Result<Option<Flock<fs::File>>> {
+/// Creates the file if needed and locks it. `None` if a non-blocking lock is already taken.
+fn lock_file(path: &Path, mode: FlockArg) -> io::Result<Option<Flock<fs::File>>> {
     let file = fs::File::options().create(true).truncate(false).write(true).open(path)?;
-    match Flock::lock(file, how) {
+    match Flock::lock(file, mode) {
         Ok(lock) => Ok(Some(lock)),
         Err((_, nix::errno::Errno::EWOULDBLOCK)) => Ok(None),
         Err((_, error)) => Err(error.into()),
     }
 }
 
-impl RunDirectory {
-    /// Makes and locks a new one.
-    pub(super) fn create(base: &Path) -> io::Result<Self> {
-        // Nobody sweeps between the making of the directory and its lock.
-        let _door = locked(&base.join("lock"), FlockArg::LockExclusive)?;
-        let moment =
-            SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis());
-        let path = base.join(format!("run-{moment}-{}", process::id()));
-        fs::DirBuilder::new().mode(0o700).create(&path)?;
-        let lock = locked(&path.join("lock"), FlockArg::LockExclusiveNonblock)?
-            .ok_or_else(|| io::Error::other("locked by another run"))?;
-        Ok(Self { path, lock })
-    }
-
-    /// Where it is.
-    pub(super) fn path(&self) -> &Path {
-        &self.path
-    }
-
-    /// Removes it, and the control groups that it names.
-    pub(super) fn remove(self) -> io::Result<()> {
-        let removed = remove(&self.path);
-        drop(self.lock);
-        removed
-    }
-}
-
-/// Run directories that no keeper holds.
+/// Returns the run directories in `base` that no keeper has locked.
 pub(super) fn stale(base: &Path) -> Vec<PathBuf> {
     let Ok(entries) = fs::read_dir(base) else { return Vec::new() };
-    let mut found: Vec<_> = entries
+    let mut directories: Vec<_> = entries
         .filter_map(Result::ok)
         .map(|entry| entry.path())
-        .filter(|path| {
-            path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("run-"))
-        })
-        .filter(|path| !is_held(path))
+        .filter(|path| is_run_directory(path) && !may_be_locked(path))
         .collect();
-    found.sort();
-    found
+    directories.sort();
+    directories
 }
 
-/// Whether a process has the lock of a run directory, or may have it. No lock is made here: one
-/// that came into a directory while its own run removes it would keep it from going.
-fn is_held(path: &Path) -> bool {
+fn is_run_directory(path: &Path) -> bool {
+    path.file_name().is_some_and(|name| name.to_string_lossy().starts_with("run-"))
+}
+
+/// Whether a process holds the lock of a run directory, or that cannot be ruled out.
+///
+/// This never creates the lock file. A new file would make the removal fail if the directory's own
+/// run is removing it right now.
+fn may_be_locked(path: &Path) -> bool {
     match fs::File::open(path.join("lock")) {
         Ok(file) => Flock::lock(file, FlockArg::LockExclusiveNonblock).is_err(),
         Err(error) => error.kind() != io::ErrorKind::NotFound,
     }
 }
 
-/// All places in which run directories of this user may lie.
-pub(super) fn bases() -> Vec<PathBuf> {
-    candidates().into_iter().filter(|path| path.is_dir()).collect()
-}
-
-/// Removes what killed keepers left; what was removed, and what could not be.
+/// Removes the run directories of killed keepers. Returns the removed directories, and a message
+/// for each failure.
 pub(super) fn sweep(base: &Path) -> (Vec<PathBuf>, Vec<String>) {
-    let mut failed = Vec::new();
-    let _door = match locked(&base.join("lock"), FlockArg::LockExclusive) {
-        Ok(door) => door,
+    let _base_lock = match lock_file(&base.join("lock"), FlockArg::LockExclusive) {
+        Ok(lock) => lock,
         Err(error) => return (Vec::new(), vec![format!("{}: {error}", base.display())]),
     };
-    let swept = stale(base)
-        .into_iter()
-        .filter(|path| match remove(path) {
-            Ok(()) => true,
-            Err(error) => {
-                failed.push(format!("{}: {error}", path.display()));
-                false
-            }
-        })
-        .collect();
-    (swept, failed)
+
+    let mut removed = Vec::new();
+    let mut failures = Vec::new();
+    for path in stale(base) {
+        match remove_with_cgroups(&path) {
+            Ok(()) => removed.push(path),
+            Err(error) => failures.push(format!("{}: {error}", path.display())),
+        }
+    }
+    (removed, failures)
 }
 
-fn remove(path: &Path) -> io::Result<()> {
+fn remove_with_cgroups(path: &Path) -> io::Result<()> {
     let cgroups = fs::read_to_string(path.join(CGROUPS)).unwrap_or_default();
     for cgroup in cgroups.lines() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
         runtime.block_on(remove_cgroup(Path::new(cgroup))).map_err(io::Error::other)?;
     }
-    emptied(path)
-        .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
+
+    match remove_directory(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
 }
 
-/// The lock goes last: without it nothing is left that its run would miss, and any run that finds
-/// the directory then may remove it as well.
-fn emptied(path: &Path) -> io::Result<()> {
+/// Removes a run directory, its lock file last. Once the lock file is gone, the run needs nothing
+/// in the directory, and any other run that finds the directory may remove it too.
+fn remove_directory(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let entry = entry?;
-        if entry.file_name() != "lock" {
-            if entry.file_type()?.is_dir() {
-                fs::remove_dir_all(entry.path())
-            } else {
-                fs::remove_file(entry.path())
-            }?;
+        if entry.file_name() == "lock" {
+            continue;
+        }
+        if entry.file_type()?.is_dir() {
+            fs::remove_dir_all(entry.path())?;
+        } else {
+            fs::remove_file(entry.path())?;
         }
     }
+
     match fs::remove_file(path.join("lock")) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => fs::remove_dir(path),
     }
 }
 
-/// Removes a control group with its children; right after its last process has ended, the kernel
-/// may still call it busy.
+/// Removes a cgroup with its children. It retries, because the kernel may report a cgroup as busy
+/// just after its last process has exited.
 pub(super) async fn remove_cgroup(path: &Path) -> Result<(), TimedOut> {
     Until::within(Duration::from_secs(5))
         .every(Duration::from_millis(5))
         .met(format!("{} to be empty", path.display()), || async {
-            Ok(match remove_groups(path) {
+            Ok(match try_remove_cgroup(path) {
                 Ok(()) => Look::Ready(()),
                 Err(error) => Look::NotYet(error.to_string()),
             })
@@ -201,7 +223,7 @@ pub(super) async fn remove_cgroup(path: &Path) -> Result<(), TimedOut> {
         .await
 }
 
-fn remove_groups(path: &Path) -> io::Result<()> {
+fn try_remove_cgroup(path: &Path) -> io::Result<()> {
     let entries = match fs::read_dir(path) {
         Ok(entries) => entries,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -210,7 +232,7 @@ fn remove_groups(path: &Path) -> io::Result<()> {
     for entry in entries {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
-            remove_groups(&entry.path())?;
+            try_remove_cgroup(&entry.path())?;
         }
     }
     fs::remove_dir(path)

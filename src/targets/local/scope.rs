@@ -1,5 +1,5 @@
-//! Moves a run into a scope of the user's systemd. A login session may create no cgroup, and so
-//! could not limit memory.
+//! Moves a run into a scope unit of the user's systemd. A login session may not create cgroups, so
+//! a run that stayed in it could not limit memory.
 
 use crate::base::wait::{Look, Until};
 use anyhow::ensure;
@@ -12,60 +12,65 @@ use std::{
 };
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The D-Bus service, object and interface of systemd's manager.
 const MANAGER: [&str; 3] =
     ["org.freedesktop.systemd1", "/org/freedesktop/systemd1", "org.freedesktop.systemd1.Manager"];
 
-/// Moves the process if it is in a login session with a user manager. The scope ends with its last
-/// process.
+/// Moves the process into a new scope if it is in a login session with a user manager. The scope
+/// ends with its last process.
 pub(super) fn enter(pid: Pid) -> anyhow::Result<()> {
-    let cgroups = format!("/proc/{pid}/cgroup");
-    let has_manager = env::var_os("XDG_RUNTIME_DIR")
-        .is_some_and(|folder| Path::new(&folder).join("systemd").is_dir());
-    if Uid::effective().is_root()
-        || !has_manager
-        || !is_login_session(&fs::read_to_string(&cgroups)?)
-    {
+    if Uid::effective().is_root() || !has_user_manager() {
         return Ok(());
     }
+    let cgroup_file = format!("/proc/{pid}/cgroup");
+    if !is_login_session(&fs::read_to_string(&cgroup_file)?) {
+        return Ok(());
+    }
+
     let unit = format!("redis-conformance-{pid}.scope");
-    // `systemd-run` cannot move a process that runs.
-    let output = Command::new("busctl")
-        .args(["--user", &format!("--timeout={}", TIMEOUT.as_secs()), "call"])
-        .args(MANAGER)
-        .args(["StartTransientUnit", "ssa(sv)a(sa(sv))", &unit, "fail", "3"])
-        .args([
-            "PIDs",
-            "au",
-            "1",
-            &pid.to_string(),
-            "Delegate",
-            "b",
-            "true",
-            "CollectMode",
-            "s",
-            "inactive-or-failed",
-            "0",
-        ])
-        .stdin(Stdio::null())
-        .output()?;
-    ensure!(output.status.success(), "busctl: {}", String::from_utf8_lossy(&output.stderr).trim());
-    let poll = || async {
-        let current = fs::read_to_string(&cgroups)?;
-        anyhow::Ok(if current.contains(&unit) { Look::Ready(()) } else { Look::NotYet(current) })
-    };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
-    runtime.block_on(
-        Until::within(TIMEOUT)
-            .every(Duration::from_millis(5))
-            .met(format!("systemd to start {unit}"), poll),
-    )
+    start_scope(&unit, pid)?;
+    wait_until_moved(&cgroup_file, &unit)
 }
 
-/// A service keeps its processes, because its limits and its end must apply to them. With cgroup
-/// v1, systemd delegates nothing.
+fn has_user_manager() -> bool {
+    env::var_os("XDG_RUNTIME_DIR").is_some_and(|folder| Path::new(&folder).join("systemd").is_dir())
+}
+
+/// Whether the contents of `/proc/PID/cgroup` show a login session under cgroup v2.
+///
+/// A process of a service is not moved, because the service's limits and its shutdown must apply to
+/// it. Under cgroup v1, systemd delegates nothing.
 fn is_login_session(cgroups: &str) -> bool {
     cgroups.starts_with("0::/user.slice/")
         && cgroups.rsplit('/').next().is_some_and(|unit| unit.starts_with("session-"))
+}
+
+/// Calls systemd through `busctl`, because `systemd-run` cannot move a running process.
+fn start_scope(unit: &str, pid: Pid) -> anyhow::Result<()> {
+    let output = Command::new("busctl")
+        .args(["--user", &format!("--timeout={}", TIMEOUT.as_secs()), "call"])
+        .args(MANAGER)
+        .args(["StartTransientUnit", "ssa(sv)a(sa(sv))", unit, "fail"])
+        // Three properties, each with its name, D-Bus type and value.
+        .arg("3")
+        .args(["PIDs", "au", "1", &pid.to_string()])
+        .args(["Delegate", "b", "true"])
+        .args(["CollectMode", "s", "inactive-or-failed"])
+        // No auxiliary units.
+        .arg("0")
+        .stdin(Stdio::null())
+        .output()?;
+    ensure!(output.status.success(), "busctl: {}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(())
+}
+
+fn wait_until_moved(cgroup_file: &str, unit: &str) -> anyhow::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let wait = Until::within(TIMEOUT).every(Duration::from_millis(5));
+    runtime.block_on(wait.met(format!("systemd to start {unit}"), || async {
+        let cgroups = fs::read_to_string(cgroup_file)?;
+        anyhow::Ok(if cgroups.contains(unit) { Look::Ready(()) } else { Look::NotYet(cgroups) })
+    }))
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
-//! The line by which keeper and node report to the outer process how far they have come; it decides
-//! nothing.
+//! The pipe on which the keeper and the node report their startup progress to the outer process.
+//!
+//! Each report is one line of JSON. This module only carries the reports; the outer process decides
+//! how to react.
 
 use nix::{
     fcntl::{FcntlArg, FdFlag, OFlag, fcntl},
@@ -12,111 +14,114 @@ use std::{
     os::fd::{AsRawFd, OwnedFd},
 };
 
-/// What was being done when it failed; the outer process knows the remedy.
+/// The stage of the startup that failed. The outer process picks a remedy by it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Stage {
-    /// A user namespace of its own.
+    /// Creating the user namespace.
     UserNamespace,
-    /// The PID namespace of the node.
+    /// Creating the PID namespace of the node.
     PidNamespace,
-    /// The mount namespace of the node.
+    /// Creating the mount namespace of the node.
     MountNamespace,
-    /// A `/proc` of the node's own.
+    /// Mounting the node's own `/proc`.
     Proc,
-    /// The run directory.
+    /// Creating or removing the run directory.
     RunDirectory,
     /// Anything else.
     Start,
 }
 
-/// One line.
+/// One report to the outer process.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum Status {
     /// The keeper is in its user namespace and waits for its id maps.
     Unshared,
-    /// The node is about to run what it was started for.
+    /// The node is set up and about to run its command.
     Running,
-    /// It ends here.
+    /// The keeper or the node failed and exits.
     Failed {
-        /// What was being done.
         stage: Stage,
-        /// The system's number, if it was a system call.
+        /// The error number, if a system call failed.
         errno: Option<i32>,
-        /// What went wrong.
+        /// The action that failed, and the error.
         message: String,
     },
 }
 
 impl Status {
-    /// A failure of an input or output operation.
-    pub(super) fn failed(stage: Stage, doing: &str, error: &io::Error) -> Self {
-        Self::Failed { stage, errno: error.raw_os_error(), message: format!("{doing}: {error}") }
+    /// Returns the report for an I/O error during `action`.
+    pub(super) fn failed(stage: Stage, action: &str, error: &io::Error) -> Self {
+        Self::Failed { stage, errno: error.raw_os_error(), message: format!("{action}: {error}") }
     }
 }
 
-/// A pipe of which one end is inherited by the process that is started next; only to be made while
-/// there is a single thread.
+/// A pipe with one end that the next child process inherits. Create it only while this process has
+/// a single thread.
 pub(super) struct Inherited {
-    /// The end that stays here.
+    /// The end that stays in this process.
     pub(super) ours: File,
-    /// The end for the started process, by its number.
+    /// The child's end.
     theirs: OwnedFd,
 }
 
 impl Inherited {
-    /// A pipe that the started process writes.
+    /// Creates a pipe that the child writes to.
     pub(super) fn written() -> io::Result<Self> {
         let (read, write) = pipe2(OFlag::O_CLOEXEC)?;
-        Self::of(read, write)
+        Self::new(read, write)
     }
 
-    /// A pipe that the started process reads.
+    /// Creates a pipe that the child reads from.
     pub(super) fn read() -> io::Result<Self> {
         let (read, write) = pipe2(OFlag::O_CLOEXEC)?;
-        Self::of(write, read)
+        Self::new(write, read)
     }
 
-    fn of(ours: OwnedFd, theirs: OwnedFd) -> io::Result<Self> {
+    fn new(ours: OwnedFd, theirs: OwnedFd) -> io::Result<Self> {
+        // Clears close-on-exec, so that the child inherits this end.
         fcntl(&theirs, FcntlArg::F_SETFD(FdFlag::empty()))?;
         Ok(Self { ours: ours.into(), theirs })
     }
 
-    /// The number under which the started process finds its end.
+    /// Returns the file descriptor of the child's end.
     pub(super) fn number(&self) -> i32 {
         self.theirs.as_raw_fd()
     }
 
-    /// Closes the started process's end here, so that its death is seen.
+    /// Returns our end once the child is spawned. Our copy of the child's end is closed, so that
+    /// the pipe closes when the child dies.
     pub(super) fn started(self) -> File {
         self.ours
     }
 }
 
-/// Opens an inherited end again, closed on exec; `keep` leaves the inherited one open for the
-/// process that comes next.
-pub(super) fn open_inherited(number: i32, write: bool, keep: bool) -> io::Result<File> {
-    let file = File::options().read(!write).write(write).open(format!("/proc/self/fd/{number}"))?;
-    if !keep {
-        close(number)?;
+/// Reopens an inherited end of a pipe, with close-on-exec set.
+///
+/// It is opened for writing if `write` is set, and for reading otherwise. `keep_open` leaves the
+/// inherited descriptor open for the next child process.
+pub(super) fn open_inherited(fd: i32, write: bool, keep_open: bool) -> io::Result<File> {
+    let file = File::options().read(!write).write(write).open(format!("/proc/self/fd/{fd}"))?;
+    if !keep_open {
+        close(fd)?;
     }
     Ok(file)
 }
 
-/// Writes one line; an outer process that is gone is no error, its death is noticed elsewhere.
-pub(super) fn write_status(to: &mut File, status: &Status) {
+/// Writes one report. It is no error if the outer process is gone: its death is noticed elsewhere.
+pub(super) fn write_status(pipe: &mut File, status: &Status) {
     let mut line = serde_json::to_vec(status)
         .unwrap_or_else(|error| format!("{{\"unsayable\":\"{error}\"}}").into_bytes());
     line.push(b'\n');
-    if let Err(error) = to.write_all(&line) {
+    if let Err(error) = pipe.write_all(&line) {
         tracing::debug!(%error, "the outer process does not listen");
     }
 }
 
-/// Reads one line; `None` when every writer is gone.
-pub(super) fn hear(from: &mut File) -> io::Result<Option<Status>> {
+/// Reads one report. `None` when every writer is gone.
+pub(super) fn hear(pipe: &mut File) -> io::Result<Option<Status>> {
     let mut line = Vec::new();
     let mut byte = [0];
-    while from.read(&mut byte)? == 1 {
+    while pipe.read(&mut byte)? == 1 {
         if byte[0] == b'\n' {
             return serde_json::from_slice(&line).map(Some).map_err(io::Error::other);
         }

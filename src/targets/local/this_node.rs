@@ -1,42 +1,45 @@
-//! What a node is started with, and what its code may ask about it.
+//! The arguments that the node process was started with, for the code that runs in it.
+//!
+//! The node is the process in which the tests and all pods run. The keeper starts it.
 
 use std::{
     path::{Path, PathBuf},
     sync::OnceLock,
 };
 
-/// The hidden first argument of a node.
+/// The hidden first argument that makes this program run as a node.
 pub(super) const WITHIN: &str = "__node";
 
-/// What the keeper passes to the node.
+/// The arguments that the keeper passes to the node.
 #[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub(super) struct Orders {
-    /// Where the status line goes.
+    /// The file descriptor to write status lines to.
     pub(super) status: i32,
-    /// The keeper's PID, as the outer `/proc` has it.
+    /// The keeper's PID, outside the node's PID namespace.
     pub(super) keeper: u32,
-    /// Its start time.
+    /// The keeper's start time, in ticks since boot.
     pub(super) keeper_started: u64,
     /// The run directory.
     pub(super) directory: PathBuf,
-    /// Why there is only a single user; empty if there are many.
+    /// The reason why only a single user is mapped. Empty if many are.
     pub(super) single_user: String,
-    /// The process that the user started, as the outer `/proc` has it.
+    /// The PID of the process that the user started, outside the node's PID namespace.
     pub(super) outer: i32,
 }
 
+/// Set once, when the node starts. Empty in every other process.
 pub(super) static NODE: OnceLock<Node> = OnceLock::new();
 
 pub(super) struct Node {
     pub(super) orders: Orders,
-    /// This process, as the outer `/proc` has it.
+    /// The node's own PID, outside its PID namespace.
     pub(super) outside: Option<i32>,
 }
 
-/// The directory of this run, on disk; it is gone after the run.
+/// Returns the directory of this run on disk. It is removed after the run.
 ///
 /// # Panics
-/// Outside the node.
+/// If this process is not the node.
 #[must_use]
 pub fn run_directory() -> &'static Path {
     #[expect(
@@ -46,7 +49,7 @@ pub fn run_directory() -> &'static Path {
     &NODE.get().expect("this is the node").orders.directory
 }
 
-/// Why processes have only a single user to run under, if so.
+/// Returns the reason why all processes must run as one user. `None` if there is no such limit.
 pub(super) fn single_user() -> Option<&'static str> {
     NODE.get().map(|node| node.orders.single_user.as_str()).filter(|reason| !reason.is_empty())
 }

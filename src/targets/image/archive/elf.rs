@@ -1,4 +1,5 @@
-//! Reads how a program is started, and how much of its file is needed for that.
+//! Reads an ELF file to learn whether it is dynamically linked, and whether its debugging
+//! information can be cut off to make the image smaller.
 
 use object::{
     LittleEndian as Little, ReadCache, ReadRef,
@@ -8,33 +9,49 @@ use object::{
 };
 use std::fs::File;
 
-type Header = FileHeader64<Little>;
+type ElfHeader = FileHeader64<Little>;
+
+/// Name prefixes of the sections with symbols and debugging information.
+const DEBUG_SECTIONS: [&[u8]; 2] = [b".debug_", b".symtab"];
+/// Name prefixes of other sections that only build tools read.
+const TOOLCHAIN_SECTIONS: [&[u8]; 6] =
+    [b".strtab", b".shstrtab", b".comment", b".note", b".gnu", b".ARM."];
 
 /// A 64-bit, little-endian ELF file.
 #[derive(Debug)]
 pub(super) struct Elf {
-    /// Whether a loader starts it and looks for its libraries.
+    /// Whether a dynamic loader starts the program and looks for its libraries.
     pub(super) has_loader: bool,
     /// The file's length without its symbols and debugging information, if they can be cut off.
     pub(super) without_debugging: Option<u64>,
-    header: Header,
+    header: ElfHeader,
 }
 
 impl Elf {
-    /// `None` for another kind of file, or a broken one. Moves the file's position.
+    /// Returns `None` if the file is of another kind, or is corrupt. Moves the file's position.
     pub(super) fn read(file: &File) -> Option<Self> {
         let data = &ReadCache::new(file);
-        let header = Header::parse(data).ok().filter(|header| header.is_little_endian())?;
+        let header = ElfHeader::parse(data).ok().filter(|header| header.is_little_endian())?;
         let segments =
             header.program_headers(Little, data).ok().filter(|segments| !segments.is_empty())?;
-        let ranges = segments.iter().map(|segment| segment.file_range(Little));
-        let needed = end(ranges.chain([(header.e_phoff(Little), size_of_val(segments) as u64)]));
-        let can_cut = ends_with_debugging(header, data, needed) == Some(true);
-        let has_loader = segments.iter().any(|segment| segment.p_type(Little) == PT_INTERP);
-        Some(Self { has_loader, without_debugging: can_cut.then_some(needed), header: *header })
+
+        // To run, a program needs only its segments and the table that lists them.
+        let table_size = size_of_val(segments) as u64;
+        let mut needed_length = header.e_phoff(Little).saturating_add(table_size);
+        for segment in segments {
+            let (offset, size) = segment.file_range(Little);
+            needed_length = needed_length.max(offset.saturating_add(size));
+        }
+
+        let can_cut = ends_with_debugging(header, data, needed_length).unwrap_or(false);
+        Some(Self {
+            has_loader: segments.iter().any(|segment| segment.p_type(Little) == PT_INTERP),
+            without_debugging: can_cut.then_some(needed_length),
+            header: *header,
+        })
     }
 
-    /// The header of the cut file, which has no table of sections.
+    /// Returns the ELF header for the truncated file, which has no section table.
     pub(super) fn head_without_sections(&self) -> Vec<u8> {
         let mut header = self.header;
         header.e_shoff.set(Little, 0);
@@ -44,32 +61,42 @@ impl Elf {
     }
 }
 
-/// Whether symbols or debugging information follow the `needed` bytes. Some programs carry their
-/// data there, and must stay whole.
-fn ends_with_debugging<'d>(header: &Header, data: impl ReadRef<'d>, needed: u64) -> Option<bool> {
-    const DEBUGGING: [&[u8]; 2] = [b".debug_", b".symtab"];
-    const OF_TOOLS: [&[u8]; 6] =
-        [b".strtab", b".shstrtab", b".comment", b".note", b".gnu", b".ARM."];
+/// Whether the first `needed_length` bytes are followed by symbols or debugging information, and by
+/// nothing that the program might read. Some programs keep their data there and must stay whole.
+///
+/// Returns `None` if the sections cannot be read.
+fn ends_with_debugging<'d>(
+    header: &ElfHeader,
+    data: impl ReadRef<'d>,
+    needed_length: u64,
+) -> Option<bool> {
     let sections = header.sections(Little, data).ok()?;
-    let ranges = sections.iter().filter_map(|section| section.file_range(Little));
-    let length =
-        end(ranges
-            .chain([(header.e_shoff(Little), size_of_val(sections.iter().as_slice()) as u64)]));
-    let cut =
-        sections.iter().filter(|section| end(section.file_range(Little).into_iter()) > needed);
-    let names: Vec<&[u8]> =
-        cut.map(|section| sections.section_name(Little, section).ok()).collect::<Option<_>>()?;
-    let is_of = |starts: &[&[u8]], name: &[u8]| starts.iter().any(|start| name.starts_with(start));
-    let (debugging, others): (Vec<_>, Vec<_>) =
-        names.into_iter().partition(|name| is_of(&DEBUGGING, name));
-    Some(
-        length == data.len().ok()?
-            && !debugging.is_empty()
-            && others.iter().all(|name| is_of(&OF_TOOLS, name)),
-    )
+    let section_headers = sections.iter().as_slice();
+    let table_size = size_of_val(section_headers) as u64;
+
+    let mut end_of_sections = header.e_shoff(Little).saturating_add(table_size);
+    let mut has_debugging = false;
+    let mut has_unknown_section = false;
+    for section in section_headers {
+        let Some((offset, size)) = section.file_range(Little) else { continue };
+        let end = offset.saturating_add(size);
+        end_of_sections = end_of_sections.max(end);
+        if end <= needed_length {
+            continue;
+        }
+
+        let name = sections.section_name(Little, section).ok()?;
+        if starts_with_any(name, &DEBUG_SECTIONS) {
+            has_debugging = true;
+        } else if !starts_with_any(name, &TOOLCHAIN_SECTIONS) {
+            has_unknown_section = true;
+        }
+    }
+
+    let file_ends_with_sections = end_of_sections == data.len().ok()?;
+    Some(has_debugging && !has_unknown_section && file_ends_with_sections)
 }
 
-/// The end of the last of these offsets and sizes.
-fn end(ranges: impl Iterator<Item = (u64, u64)>) -> u64 {
-    ranges.map(|(offset, size)| offset.saturating_add(size)).max().unwrap_or(0)
+fn starts_with_any(name: &[u8], prefixes: &[&[u8]]) -> bool {
+    prefixes.iter().any(|prefix| name.starts_with(prefix))
 }

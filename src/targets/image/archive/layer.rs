@@ -1,13 +1,15 @@
-//! A layer of an image: what lies where, and how that is written: sorted, without times, each
-//! distinct file once.
+//! Lays out the files of a stand-in image and writes them as a tar layer.
+//!
+//! The output is reproducible: entries are sorted and have no timestamps. Files of this machine
+//! with the same content are stored once.
 
 use super::{
     super::{
         Image,
         skeleton::{self, below_root},
     },
-    ArchiveError, Rights, header,
-    libraries::{self, Form},
+    ArchiveError, DEFAULT_DIRECTORY, DEFAULT_FILE, Rights, header,
+    libraries::{self, Form, Libraries},
     program::Program,
     tools,
 };
@@ -18,221 +20,253 @@ use std::{
 };
 use tar::{Builder, EntryType};
 
-/// Where programs lie in an image; names with `..` lead beside it.
+/// The folder for an image's programs. A program's name may lead out of it with `..`.
 const BIN: &str = "/usr/local/bin";
-/// Where the tools lie.
+/// The path of BusyBox, to which all of its tools link.
 const BUSYBOX: &str = "/bin/busybox";
+/// The path of the program that several images have in common.
+const SHARED_PROGRAM: &str = "/usr/local/libexec/redis-conformance";
 
-/// Where a program lies that several images have in common.
-const SHARED: &str = "/usr/local/libexec/redis-conformance";
+const EXECUTABLE: Rights = (0o755, 0, 0);
+const SYMLINK: Rights = (0o777, 0, 0);
 
-/// What lies where, by the path below the root.
+/// The file tree of one image layer.
 #[derive(Debug, Default)]
 pub(super) struct Layer {
-    entries: BTreeMap<PathBuf, Entry>,
-    /// Files of this machine, each distinct content once.
-    programs: Vec<Program>,
+    /// The entries, by their path relative to the root.
+    entries: BTreeMap<PathBuf, LayerEntry>,
+    /// The files to copy from this machine. No two have the same content.
+    host_files: Vec<Program>,
 }
 
 #[derive(Debug)]
-enum Entry {
+enum LayerEntry {
     Directory(Rights),
-    /// Of the image itself.
+    /// A file whose content the image defines.
     File(Vec<u8>, Rights),
-    /// Of this machine: which of `programs`. Anybody may run it, root owns it.
-    Program(usize),
-    Link(PathBuf),
+    /// An index into `host_files`. The file is owned by root, and every user may run it.
+    HostFile(usize),
+    Symlink(PathBuf),
 }
 
 impl Layer {
-    /// Lays out an image, with everything that its programs need of this machine.
+    /// Lays out an image, with all files of this machine that its programs need.
     ///
     /// # Errors
-    /// When a program cannot be read, or would not run.
-    pub(super) fn of(image: &Image, tools: Option<&Path>) -> Result<Self, ArchiveError> {
+    /// If a program cannot be read, or would not run in the image.
+    pub(super) fn of(image: &Image, busybox: Option<&Path>) -> Result<Self, ArchiveError> {
         let mut layer = Self::default();
-        for (path, mode) in skeleton::DIRECTORIES {
-            layer.entries.insert(path.into(), Entry::Directory((mode, 0, 0)));
-        }
-        layer.link("/var/run", "../run");
-        for (path, rights) in &image.directories {
-            layer.make(path, Entry::Directory(*rights));
-        }
-        for (path, (content, mode, uid, gid)) in &image.files {
-            layer.make(path, Entry::File(content.clone(), (*mode, *uid, *gid)));
-        }
-        for (name, content) in skeleton::ETC {
-            layer.offer(&Path::new("/etc").join(name), Entry::File(content.into(), (0o644, 0, 0)));
-        }
+        layer.add_directories_and_files(image);
+
         let mut scripts = Vec::new();
-        for (name, path) in &image.programs {
-            if let Some(interpreter) = layer.program(&Path::new(BIN).join(name), path)? {
-                scripts.push((path, interpreter));
+        for (name, source) in &image.programs {
+            if let Some(interpreter) = layer.add_program(&Path::new(BIN).join(name), source)? {
+                scripts.push((source, interpreter));
             }
         }
+
         for path in &image.opened {
-            layer.opened(path)?;
+            layer.add_host_tree(path)?;
         }
-        if let Some(busybox) = tools {
-            layer.program(Path::new(BUSYBOX), busybox)?;
+
+        if let Some(busybox) = busybox {
+            layer.add_program(Path::new(BUSYBOX), busybox)?;
             for applet in tools::applets(busybox)? {
-                layer.link(&applet, BUSYBOX);
+                layer.add_symlink(&applet, BUSYBOX);
             }
         }
-        for (path, interpreter) in scripts {
-            if !layer.entries.contains_key(&place(&interpreter)) {
-                let reason = format!(
-                    "it is a script for {}, which the image lacks; name a program instead, or \
-                     give the image tools that have it",
-                    interpreter.display()
-                );
-                return Err(ArchiveError::Unusable { path: path.clone(), reason });
-            }
+
+        // This check comes last, because BusyBox may provide the interpreter.
+        for (script, interpreter) in scripts {
+            layer.require_interpreter(script, &interpreter)?;
         }
         Ok(layer)
     }
 
-    /// Moves a program into a new layer, and leaves symbolic links to it. `None` if this layer
-    /// lacks the program.
-    pub(super) fn split_off(&mut self, path: &Path) -> Result<Option<Self>, ArchiveError> {
-        let known = self.programs.len();
-        let program = self.file(path)?;
-        if program == known {
+    /// Moves a program into a new layer, and leaves symbolic links to it in this one. Returns
+    /// `None` if this layer lacks the program.
+    pub(super) fn split_off(&mut self, program: &Path) -> Result<Option<Self>, ArchiveError> {
+        let next_index = self.host_files.len();
+        let index = self.register_host_file(program)?;
+        let was_absent = index == next_index;
+        if was_absent {
             return Ok(None);
         }
-        for entry in self
-            .entries
-            .values_mut()
-            .filter(|entry| matches!(entry, Entry::Program(at) if *at == program))
-        {
-            *entry = Entry::Link(SHARED.into());
+
+        for entry in self.entries.values_mut() {
+            if matches!(entry, LayerEntry::HostFile(other) if *other == index) {
+                *entry = LayerEntry::Symlink(SHARED_PROGRAM.into());
+            }
         }
+
         let mut shared = Self::default();
-        let program = shared.file(path)?;
-        shared.make(Path::new(SHARED), Entry::Program(program));
+        let shared_index = shared.register_host_file(program)?;
+        shared.insert(Path::new(SHARED_PROGRAM), LayerEntry::HostFile(shared_index));
         Ok(Some(shared))
     }
 
-    /// Puts a program of this machine at `at`, with its libraries; gives what must run it, if it is
-    /// a script.
-    fn program(&mut self, at: &Path, path: &Path) -> Result<Option<PathBuf>, ArchiveError> {
-        let known = self.programs.len();
-        let program = self.file(path)?;
-        self.offer(at, Entry::Program(program));
-        if program < known {
-            return Ok(None);
+    /// Adds the directories and files of the image, and those that every image has.
+    fn add_directories_and_files(&mut self, image: &Image) {
+        for (path, mode) in skeleton::DIRECTORIES {
+            self.entries.insert(path.into(), LayerEntry::Directory((mode, 0, 0)));
         }
-        match libraries::form(path)? {
-            Form::Script(interpreter) => return Ok(Some(interpreter)),
-            Form::Static => {}
-            Form::Dynamic(libraries) => {
-                for library in libraries.files {
-                    let file = self.file(&library)?;
-                    self.offer(&library, Entry::Program(file));
-                }
-                for (link, library) in libraries.links {
-                    self.link(&link, &library);
-                }
-            }
+        self.add_symlink(Path::new("/var/run"), "../run");
+
+        for (path, rights) in &image.directories {
+            self.insert(path, LayerEntry::Directory(*rights));
         }
-        Ok(None)
+        for (path, (content, mode, uid, gid)) in &image.files {
+            self.insert(path, LayerEntry::File(content.clone(), (*mode, *uid, *gid)));
+        }
+
+        for (name, content) in skeleton::ETC {
+            let path = Path::new("/etc").join(name);
+            self.insert_if_absent(&path, LayerEntry::File(content.into(), DEFAULT_FILE));
+        }
     }
 
-    /// Puts a file, or all that a folder holds, where it is on this machine.
-    fn opened(&mut self, path: &Path) -> Result<(), ArchiveError> {
-        let unreadable = |cause| ArchiveError::Unreadable { path: path.to_path_buf(), cause };
-        if !path.is_dir() {
-            let file = self.file(path)?;
-            self.offer(path, Entry::Program(file));
-            return Ok(());
+    /// Adds the program `source` of this machine at `destination`, together with its libraries.
+    ///
+    /// Returns the interpreter if the program is a script that was not in the layer before.
+    fn add_program(
+        &mut self,
+        destination: &Path,
+        source: &Path,
+    ) -> Result<Option<PathBuf>, ArchiveError> {
+        let next_index = self.host_files.len();
+        let index = self.register_host_file(source)?;
+        self.insert_if_absent(destination, LayerEntry::HostFile(index));
+
+        let was_added_before = index < next_index;
+        if was_added_before {
+            return Ok(None);
         }
-        for entry in path.read_dir().map_err(unreadable)? {
-            self.opened(&entry.map_err(unreadable)?.path())?;
+
+        match libraries::form(source)? {
+            Form::Script(interpreter) => Ok(Some(interpreter)),
+            Form::Static => Ok(None),
+            Form::Dynamic(libraries) => {
+                self.add_libraries(libraries)?;
+                Ok(None)
+            }
+        }
+    }
+
+    fn add_libraries(&mut self, libraries: Libraries) -> Result<(), ArchiveError> {
+        for library in libraries.files {
+            self.add_host_file(&library)?;
+        }
+        for (link, library) in libraries.links {
+            self.add_symlink(&link, library);
         }
         Ok(())
     }
 
-    /// A file of this machine, which of `programs` it is; one that is there already under another
-    /// name is not taken twice.
-    fn file(&mut self, path: &Path) -> Result<usize, ArchiveError> {
+    fn require_interpreter(&self, script: &Path, interpreter: &Path) -> Result<(), ArchiveError> {
+        if self.entries.contains_key(&entry_path(interpreter)) {
+            return Ok(());
+        }
+
+        let reason = format!(
+            "it is a script for {}, which the image lacks; name a program instead, or give the \
+             image tools that have it",
+            interpreter.display()
+        );
+        Err(ArchiveError::Unusable { path: script.to_path_buf(), reason })
+    }
+
+    /// Adds a file, or all files below a folder, at the paths that they have on this machine.
+    fn add_host_tree(&mut self, path: &Path) -> Result<(), ArchiveError> {
+        if !path.is_dir() {
+            return self.add_host_file(path);
+        }
+
         let unreadable = |cause| ArchiveError::Unreadable { path: path.to_path_buf(), cause };
-        let program = Program::open(path).map_err(unreadable)?;
-        for (at, known) in self.programs.iter().enumerate() {
-            if known.same(&program).map_err(unreadable)? {
-                return Ok(at);
+        for entry in path.read_dir().map_err(unreadable)? {
+            self.add_host_tree(&entry.map_err(unreadable)?.path())?;
+        }
+        Ok(())
+    }
+
+    /// Adds a file at the path that it has on this machine.
+    fn add_host_file(&mut self, path: &Path) -> Result<(), ArchiveError> {
+        let index = self.register_host_file(path)?;
+        self.insert_if_absent(path, LayerEntry::HostFile(index));
+        Ok(())
+    }
+
+    /// Returns the index of a file in `host_files`. Appends the file unless one with the same
+    /// content is already there.
+    fn register_host_file(&mut self, path: &Path) -> Result<usize, ArchiveError> {
+        let unreadable = |cause| ArchiveError::Unreadable { path: path.to_path_buf(), cause };
+        let file = Program::open(path).map_err(unreadable)?;
+        for (index, known) in self.host_files.iter().enumerate() {
+            if known.same(&file).map_err(unreadable)? {
+                return Ok(index);
             }
         }
-        self.programs.push(program);
-        Ok(self.programs.len() - 1)
+
+        self.host_files.push(file);
+        Ok(self.host_files.len() - 1)
     }
 
-    fn link(&mut self, at: impl AsRef<Path>, to: impl Into<PathBuf>) {
-        self.offer(at.as_ref(), Entry::Link(to.into()));
+    fn add_symlink(&mut self, path: &Path, target: impl Into<PathBuf>) {
+        self.insert_if_absent(path, LayerEntry::Symlink(target.into()));
     }
 
-    /// Puts it there where nothing is.
-    fn offer(&mut self, path: &Path, entry: Entry) {
-        if !self.entries.contains_key(&place(path)) {
-            self.make(path, entry);
+    fn insert_if_absent(&mut self, path: &Path, entry: LayerEntry) {
+        if !self.entries.contains_key(&entry_path(path)) {
+            self.insert(path, entry);
         }
     }
 
-    /// Puts it there whatever is, and makes the directories above it that are missing, open to
-    /// every user.
-    fn make(&mut self, path: &Path, entry: Entry) {
-        let path = place(path);
-        for above in path.ancestors().skip(1).filter(|above| !above.as_os_str().is_empty()) {
-            self.entries.entry(above.to_path_buf()).or_insert(Entry::Directory((0o755, 0, 0)));
+    /// Adds or replaces an entry. Missing parent directories are created, readable by every user.
+    fn insert(&mut self, path: &Path, entry: LayerEntry) {
+        let path = entry_path(path);
+        for parent in path.ancestors().skip(1).filter(|parent| !parent.as_os_str().is_empty()) {
+            self.entries
+                .entry(parent.to_path_buf())
+                .or_insert(LayerEntry::Directory(DEFAULT_DIRECTORY));
         }
         self.entries.insert(path, entry);
     }
 
-    /// Writes the layer, parents before what they hold.
+    /// Writes the layer as a tar archive, with each directory before its contents.
     ///
     /// # Errors
-    /// When a program cannot be read any more, or `out` takes no more.
+    /// If a program can no longer be read, or if writing to `out` fails.
     pub(super) fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut tar = Builder::new(out);
-        let mut written: BTreeMap<usize, &Path> = BTreeMap::new();
+        // The path under which each host file was written first, by its index.
+        let mut first_paths: BTreeMap<usize, &Path> = BTreeMap::new();
+
         for (path, entry) in &self.entries {
             match entry {
-                Entry::Directory(rights) => {
+                LayerEntry::Directory(rights) => {
                     let mut name = path.clone().into_os_string();
                     name.push("/");
-                    tar.append_data(
-                        &mut header(EntryType::Directory, *rights, 0),
-                        name,
-                        io::empty(),
-                    )?;
+                    let mut header = header(EntryType::Directory, *rights, 0);
+                    tar.append_data(&mut header, name, io::empty())?;
                 }
-                Entry::File(content, rights) => {
-                    tar.append_data(
-                        &mut header(EntryType::Regular, *rights, content.len() as u64),
-                        path,
-                        content.as_slice(),
-                    )?;
+                LayerEntry::File(content, rights) => {
+                    let mut header = header(EntryType::Regular, *rights, content.len() as u64);
+                    tar.append_data(&mut header, path, content.as_slice())?;
                 }
-                Entry::Link(to) => {
-                    tar.append_link(&mut header(EntryType::Symlink, (0o777, 0, 0), 0), path, to)?;
+                LayerEntry::Symlink(target) => {
+                    let mut header = header(EntryType::Symlink, SYMLINK, 0);
+                    tar.append_link(&mut header, path, target)?;
                 }
-                Entry::Program(at) => {
-                    if let Some(first) = written.get(at) {
-                        // By a hard link, a program is called by each of its names, and knows
-                        // which.
-                        tar.append_link(
-                            &mut header(EntryType::Link, (0o755, 0, 0), 0),
-                            path,
-                            first,
-                        )?;
-                        continue;
+                LayerEntry::HostFile(index) => {
+                    if let Some(first_path) = first_paths.get(index) {
+                        // With a hard link, a program can tell by which name it was started.
+                        let mut header = header(EntryType::Link, EXECUTABLE, 0);
+                        tar.append_link(&mut header, path, first_path)?;
+                    } else {
+                        let file = &self.host_files[*index];
+                        let mut header = header(EntryType::Regular, EXECUTABLE, file.length);
+                        tar.append_data(&mut header, path, file.content()?)?;
+                        first_paths.insert(*index, path);
                     }
-                    let program = &self.programs[*at];
-                    tar.append_data(
-                        &mut header(EntryType::Regular, (0o755, 0, 0), program.length),
-                        path,
-                        program.content()?,
-                    )?;
-                    written.insert(*at, path);
                 }
             }
         }
@@ -240,11 +274,14 @@ impl Layer {
     }
 }
 
-/// Where a path of the image really leads.
-fn place(path: &Path) -> PathBuf {
+/// Converts a path in the image to the key of its entry: relative to the root, and with the
+/// symbolic link from `/var/run` to `/run` resolved.
+fn entry_path(path: &Path) -> PathBuf {
     let path = below_root(path);
-    path.strip_prefix("var/run")
-        .ok()
-        .filter(|below| !below.as_os_str().is_empty())
-        .map_or_else(|| path.clone(), |below| Path::new("run").join(below))
+    if let Ok(rest) = path.strip_prefix("var/run")
+        && !rest.as_os_str().is_empty()
+    {
+        return Path::new("run").join(rest);
+    }
+    path
 }

@@ -1,4 +1,5 @@
-//! What a program of this machine needs to run: its loader and its libraries, as `ldd` lists them.
+//! Finds out what a program of this machine needs in order to run in an image: an interpreter, or
+//! the loader and libraries that `ldd` lists.
 
 use super::{ArchiveError, elf::Elf};
 use std::{
@@ -10,135 +11,154 @@ use std::{
     process::Command,
 };
 
-/// Libraries that glibc opens by name when it looks up users and hosts; since 2.34 it has them
-/// within itself.
-const OPENED: [&str; 3] = ["libnss_files.so.2", "libnss_dns.so.2", "libresolv.so.2"];
+/// Libraries that glibc loads at run time to look up users and hosts. Since version 2.34 they are
+/// built in.
+const NAME_SERVICE_LIBRARIES: [&str; 3] =
+    ["libnss_files.so.2", "libnss_dns.so.2", "libresolv.so.2"];
 
-/// What kind of program a file is.
+/// The number of bytes to read from a file in order to recognize its kind.
+const HEAD_LENGTH: u64 = 256;
+const ELF_MAGIC: &[u8] = b"\x7fELF";
+
+/// The kind of a program, with the files that it needs.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Form {
-    /// It needs nothing.
+    /// A statically linked program, which needs nothing.
     Static,
-    /// It needs a loader and libraries.
+    /// A dynamically linked program.
     Dynamic(Libraries),
-    /// It needs the program that is named in its first line.
+    /// A script, with the interpreter that its first line names.
     Script(PathBuf),
 }
 
 /// A program's loader and libraries.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Libraries {
-    /// Where they lie, here as in the image.
+    /// Their paths, which are the same on this machine and in the image.
     pub(super) files: Vec<PathBuf>,
-    /// Links (from, to) by which the loader finds those that lie where only this machine's settings
-    /// lead it.
+    /// Symbolic links as (link, target). They lead the loader to the libraries that it finds on
+    /// this machine only through the machine's own settings.
     pub(super) links: Vec<(PathBuf, PathBuf)>,
 }
 
-/// Finds out what a program needs.
+/// Finds out what kind of program a file is, and what it needs.
 ///
 /// # Errors
-/// When it is no program, or a library is missing.
+/// If the file is not a program, or if a library is missing.
 pub(super) fn form(program: &Path) -> Result<Form, ArchiveError> {
     let unreadable = |cause| ArchiveError::Unreadable { path: program.to_path_buf(), cause };
     let unusable = |reason: String| ArchiveError::Unusable { path: program.to_path_buf(), reason };
+
     let file = File::open(program).map_err(unreadable)?;
-    let mut start = Vec::new();
-    (&file).take(256).read_to_end(&mut start).map_err(unreadable)?;
-    if let Some(line) = start.strip_prefix(b"#!") {
-        let line = line.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
-        let interpreter = line.split(u8::is_ascii_whitespace).next().unwrap_or_default();
-        return Ok(Form::Script(PathBuf::from(OsStr::from_bytes(interpreter))));
+    let mut head = Vec::new();
+    (&file).take(HEAD_LENGTH).read_to_end(&mut head).map_err(unreadable)?;
+
+    if let Some(interpreter) = shebang_interpreter(&head) {
+        return Ok(Form::Script(interpreter));
     }
-    if !start.starts_with(b"\x7fELF") {
+    if !head.starts_with(ELF_MAGIC) {
         return Err(unusable("it is neither an executable file nor a script".into()));
     }
     if Elf::read(&file).is_some_and(|elf| !elf.has_loader) {
         return Ok(Form::Static);
     }
-    let output = Command::new("ldd").arg(program).env("LC_ALL", "C").output();
-    let output = output.map_err(|error| {
-        unusable(format!(
-            "its libraries are not known, since ldd (of the C library) does not start: {error}"
-        ))
-    })?;
-    if !output.status.success() {
-        let words = String::from_utf8_lossy(if output.stderr.trim_ascii().is_empty() {
-            &output.stdout
-        } else {
-            &output.stderr
-        })
-        .trim()
-        .to_owned();
-        return Err(unusable(format!("its libraries are not known: ldd says: {words}")));
-    }
-    let mut libraries = parse(&String::from_utf8_lossy(&output.stdout)).map_err(|missing| {
-        unusable(format!(
-            "it needs {missing}, which this machine does not have (ldd {} says where it looks)",
-            program.display()
-        ))
-    })?;
-    libraries.add_opened();
+
+    let mut libraries = run_ldd(program).map_err(unusable)?;
+    libraries.add_name_service_libraries();
     Ok(Form::Dynamic(libraries))
 }
 
-/// Reads what `ldd` says; the error is a library that is not found.
-fn parse(text: &str) -> Result<Libraries, String> {
+/// Returns the program that follows `#!` at the start of a file; `None` if it is not a script.
+fn shebang_interpreter(head: &[u8]) -> Option<PathBuf> {
+    let rest = head.strip_prefix(b"#!")?;
+    let first_line = rest.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
+    let interpreter = first_line.split(u8::is_ascii_whitespace).next().unwrap_or_default();
+    Some(PathBuf::from(OsStr::from_bytes(interpreter)))
+}
+
+/// Asks `ldd` for a program's libraries. The error says why the program cannot be used.
+fn run_ldd(program: &Path) -> Result<Libraries, String> {
+    let output = Command::new("ldd").arg(program).env("LC_ALL", "C").output().map_err(|error| {
+        format!("its libraries are not known, since ldd (of the C library) does not start: {error}")
+    })?;
+    let stdout = String::from_utf8_lossy(&output.stdout);
+
+    if !output.status.success() {
+        let message = if output.stderr.trim_ascii().is_empty() {
+            stdout
+        } else {
+            String::from_utf8_lossy(&output.stderr)
+        };
+        return Err(format!("its libraries are not known: ldd says: {}", message.trim()));
+    }
+
+    parse_ldd_output(&stdout).map_err(|library| {
+        format!(
+            "it needs {library}, which this machine does not have (ldd {} says where it looks)",
+            program.display()
+        )
+    })
+}
+
+/// The error is the name of a library that `ldd` did not find.
+fn parse_ldd_output(text: &str) -> Result<Libraries, String> {
     let mut libraries = Libraries::default();
-    let mut named: Vec<(&str, PathBuf)> = Vec::new();
+    // The libraries that the loader has to search for, because the program gives only their name.
+    let mut searched: Vec<(&str, &Path)> = Vec::new();
+
     for line in text.lines() {
-        let line = line.trim();
-        let line = line.rsplit_once(" (0x").map_or(line, |(line, _)| line);
-        let (name, path) =
-            line.split_once("=>").map_or((line, line), |(name, path)| (name.trim(), path.trim()));
+        let (name, path) = parse_ldd_line(line);
         if path.starts_with("not found") {
             return Err(name.to_owned());
         }
-        // What has no path comes from the kernel.
+        // A library without a path is provided by the kernel.
         if !path.starts_with('/') {
             continue;
         }
+
         libraries.files.push(path.into());
         if !name.starts_with('/') {
-            named.push((name, path.into()));
+            searched.push((name, Path::new(path)));
         } else if name != path {
             libraries.links.push((name.into(), path.into()));
         }
     }
-    // Where the C library lies the loader looks in any case.
-    let Some(system) = named
-        .iter()
-        .find(|(name, _)| name.starts_with("libc."))
-        .and_then(|(_, path)| Some(path.parent()?.to_path_buf()))
-    else {
-        return Ok(libraries);
-    };
-    for (name, path) in named {
-        let expected = system.join(name);
-        if expected != path {
-            libraries.links.push((expected, path));
+
+    // The loader always searches the folder of the C library, so link the others into it.
+    let libc = searched.iter().find(|(name, _)| name.starts_with("libc."));
+    if let Some(libc_folder) = libc.and_then(|(_, path)| path.parent()) {
+        for &(name, path) in &searched {
+            let link = libc_folder.join(name);
+            if link != path {
+                libraries.links.push((link, path.to_path_buf()));
+            }
         }
     }
     Ok(libraries)
 }
 
+/// Splits `NAME => PATH (0xADDRESS)` into name and path. Without `=>`, both are the same.
+fn parse_ldd_line(line: &str) -> (&str, &str) {
+    let line = line.trim();
+    let without_address = line.rsplit_once(" (0x").map_or(line, |(start, _)| start);
+    match without_address.split_once("=>") {
+        Some((name, path)) => (name.trim(), path.trim()),
+        None => (without_address, without_address),
+    }
+}
+
 impl Libraries {
-    /// Adds what no file names.
-    fn add_opened(&mut self) {
-        let Some(system) = self
-            .files
+    /// Adds those of the [`NAME_SERVICE_LIBRARIES`] that exist. `ldd` does not list them.
+    fn add_name_service_libraries(&mut self) {
+        let glibc = self.files.iter().find(|path| path.ends_with("libc.so.6"));
+        let Some(glibc_folder) = glibc.and_then(|path| path.parent()) else { return };
+
+        let additional: Vec<PathBuf> = NAME_SERVICE_LIBRARIES
             .iter()
-            .find(|path| path.ends_with("libc.so.6"))
-            .and_then(|path| path.parent())
-        else {
-            return;
-        };
-        let opened: Vec<PathBuf> = OPENED
-            .iter()
-            .map(|name| system.join(name))
+            .map(|name| glibc_folder.join(name))
             .filter(|path| path.is_file() && !self.files.contains(path))
             .collect();
-        self.files.extend(opened);
+        self.files.extend(additional);
     }
 }
 
@@ -176,7 +196,7 @@ mod tests {
     ) {
         let links = links.iter().map(|(from, to)| (from.into(), to.into())).collect();
         assert_eq!(
-            parse(text),
+            parse_ldd_output(text),
             Ok(Libraries { files: files.iter().map(PathBuf::from).collect(), links })
         );
     }
@@ -184,7 +204,7 @@ mod tests {
     #[test]
     fn a_missing_library_is_named() {
         assert_eq!(
-            parse("\tlibgone.so.1 => not found\n\tlibc.so.6 => /lib/libc.so.6 (0x0)\n"),
+            parse_ldd_output("\tlibgone.so.1 => not found\n\tlibc.so.6 => /lib/libc.so.6 (0x0)\n"),
             Err("libgone.so.1".to_owned())
         );
     }

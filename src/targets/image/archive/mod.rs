@@ -1,7 +1,7 @@
-//! Images as archives: one file that is an OCI image layout and a `docker load` archive at once.
+//! Writes a stand-in image to a file that is both an OCI image layout and a `docker load` archive.
 //!
-//! Docker, `kind load image-archive`, `k3d image import` and `ctr images import` take it, where
-//! nothing can be pulled. The same programs make the same bytes.
+//! Docker, `kind load image-archive`, `k3d image import` and `ctr images import` all accept the
+//! file, which helps where nothing can be pulled. The same programs always produce the same bytes.
 
 mod elf;
 mod layer;
@@ -23,75 +23,82 @@ use std::{
 };
 use tar::{Builder, EntryType, Header};
 
-const INDEX: &str = "application/vnd.oci.image.index.v1+json";
-const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
-const CONFIG: &str = "application/vnd.oci.image.config.v1+json";
-const LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
-/// When everything was made: no clock may change the bytes.
+// The OCI media types.
+const INDEX_TYPE: &str = "application/vnd.oci.image.index.v1+json";
+const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
+const CONFIG_TYPE: &str = "application/vnd.oci.image.config.v1+json";
+const LAYER_TYPE: &str = "application/vnd.oci.image.layer.v1.tar";
+
+/// A fixed creation time, so that the archive is reproducible.
 const CREATED: &str = "1970-01-01T00:00:00Z";
-/// Says of an image, wherever it turns up, that it is none of a registry's.
+/// The label that marks an image as one of our fixtures, and not an image from a registry.
 const FIXTURE: &str = "redis-conformance.io/fixture";
 
-/// Mode, uid and gid.
+/// The mode, uid and gid of a file or directory.
 type Rights = (u32, u32, u32);
 
-/// What was written.
+const DEFAULT_FILE: Rights = (0o644, 0, 0);
+const DEFAULT_DIRECTORY: Rights = (0o755, 0, 0);
+
+/// A description of an archive that was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Archived {
-    /// The image's name in full, as containerd and the kubelet know it:
+    /// The image's full name, as containerd and the kubelet use it:
     /// `docker.io/library/redis:7-alpine`.
     pub name: String,
-    /// The digest of its configuration, which is Docker's and the kubelet's id of the image:
-    /// `sha256:…`.
+    /// The digest of the image's configuration (`sha256:…`). Docker and the kubelet use it as the
+    /// image's id.
     pub id: String,
-    /// The archive's bytes.
+    /// The size of the archive in bytes.
     pub length: u64,
 }
 
-/// Why there is no archive.
+/// The reason why an archive could not be written.
 #[derive(Debug, thiserror::Error)]
 pub enum ArchiveError {
-    /// An image cannot be called that.
+    /// The reference is not a valid name for an image.
     #[error("no image of this machine's programs can be called {reference}: {reason}")]
     Reference {
-        /// As it was given.
+        /// The reference as it was given.
         reference: String,
-        /// What is wrong with it.
+        /// The rule that the reference breaks.
         reason: &'static str,
     },
-    /// A program, or a library of one, is not there or is not for us to read.
+    /// A program or one of its libraries is missing or unreadable.
     #[error("the program {} cannot be read", path.display())]
     Unreadable {
-        /// Where it should lie.
+        /// The path of the program or library.
         path: PathBuf,
-        /// The system's words.
+        /// The error from the operating system.
         #[source]
         cause: io::Error,
     },
-    /// A program that would not run.
+    /// A program would not run in the image.
     #[error("the program {} cannot be put into an image: {reason}", path.display())]
     Unusable {
-        /// The program.
+        /// The path of the program.
         path: PathBuf,
-        /// Why, and what would help.
+        /// Why it would not run, and what to do.
         reason: String,
     },
-    /// The archive's file.
+    /// The archive could not be written to its file.
     #[error("the archive {} cannot be written", path.display())]
     Unwritable {
-        /// The file.
+        /// The path of the archive.
         path: PathBuf,
-        /// The system's words.
+        /// The error from the operating system.
         #[source]
         cause: io::Error,
     },
 }
 
-/// Writes an archive of `image`, called `reference`, to `file`; `tools` is a busybox that gives it
-/// a shell. Blocks for seconds where programs are large.
+/// Writes an archive of `image` to `file`, under the name `reference`.
+///
+/// `tools` is the path of a BusyBox that gives the image a shell. The call blocks for seconds if
+/// the programs are large.
 ///
 /// # Errors
-/// [`ArchiveError`]; a file that was there before is then still what it was.
+/// See [`ArchiveError`]. After an error, an existing `file` is unchanged.
 pub fn write(
     image: &Image,
     reference: &str,
@@ -101,66 +108,70 @@ pub fn write(
     Contents::of(image, reference, tools, None, file)?.write()
 }
 
-/// Everything that the archive holds.
+/// An archive that is laid out and ready to be written.
 pub(in crate::targets) struct Contents {
     file: PathBuf,
     name: String,
     /// The digest of the configuration.
     id: String,
-    /// The lower layer, if the image has a program in common with others. Remove it to leave it out
-    /// of the archive; the manifest still names it.
+    /// The lower layer, if the image has a program in common with other images. Set it to `None` to
+    /// leave it out of the archive; the manifest still names it.
     pub(in crate::targets) shared: Option<Digested>,
     layer: Digested,
-    /// All but the layers, by their paths.
+    /// The archive's other files, by path.
     files: BTreeMap<String, Vec<u8>>,
 }
 
-/// A layer and its digest. Its content is too large to be kept.
+/// A layer and its digest. The content is too large to keep in memory, so it is generated again
+/// when it is written.
 pub(in crate::targets) struct Digested {
     layer: Layer,
     blob: Blob,
 }
 
 impl Digested {
-    fn of(layer: Layer) -> io::Result<Self> {
-        let mut through = Digesting::new(io::sink());
-        layer.write(&mut through)?;
-        Ok(Self { layer, blob: through.finish() })
+    fn new(layer: Layer) -> io::Result<Self> {
+        let mut writer = DigestingWriter::new(io::sink());
+        layer.write(&mut writer)?;
+        Ok(Self { layer, blob: writer.finish() })
     }
 
     pub(in crate::targets) fn digest(&self) -> String {
         self.blob.digest()
     }
 
-    fn append(&self, archive: &mut impl Write) -> io::Result<()> {
-        let mut header = header(EntryType::Regular, (0o644, 0, 0), self.blob.length);
+    /// Appends the layer to a tar archive. Fails if its content no longer matches the digest.
+    fn append_to(&self, archive: &mut impl Write) -> io::Result<()> {
+        let mut header = header(EntryType::Regular, DEFAULT_FILE, self.blob.length);
         header.set_path(self.blob.path())?;
         header.set_cksum();
         archive.write_all(header.as_bytes())?;
-        let mut through = Digesting::new(archive);
-        // A layer is a whole number of blocks, so that nothing comes after it.
-        self.layer.write(&mut through)?;
-        if through.finish() != self.blob {
+
+        let mut writer = DigestingWriter::new(archive);
+        // A layer is a whole number of tar blocks, so it needs no padding.
+        self.layer.write(&mut writer)?;
+        if writer.finish() != self.blob {
             return Err(io::Error::other("a program changed while it was read; try again"));
         }
         Ok(())
     }
 }
 
-/// Something that is called by its content's digest.
+/// The digest and size of a file that the archive stores under its digest.
 #[derive(PartialEq)]
 struct Blob {
-    digest: String,
+    /// The hash in hexadecimal.
+    sha256: String,
     length: u64,
 }
 
 impl Blob {
     fn digest(&self) -> String {
-        format!("sha256:{}", self.digest)
+        format!("sha256:{}", self.sha256)
     }
 
     fn path(&self) -> String {
-        format!("blobs/sha256/{}", self.digest)
+        format!("blobs/sha256/{}", self.sha256)
     }
 
     fn descriptor(&self, media_type: &str) -> Value {
@@ -169,155 +180,196 @@ impl Blob {
 }
 
 impl Contents {
-    /// Lays out the archive `file`. If the image has the program `shared`, that gets a layer which
-    /// is the same in every image.
+    /// Lays out the archive that will be written to `file`.
+    ///
+    /// If the image contains `shared_program`, that program gets a separate layer, which is the
+    /// same in every image.
     pub(in crate::targets) fn of(
         image: &Image,
         reference: &str,
-        tools: Option<&Path>,
-        shared: Option<&Path>,
+        busybox: Option<&Path>,
+        shared_program: Option<&Path>,
         file: &Path,
     ) -> Result<Self, ArchiveError> {
+        let unwritable = |cause| ArchiveError::Unwritable { path: file.to_path_buf(), cause };
         let names = reference::names(reference).map_err(|reason| ArchiveError::Reference {
             reference: reference.to_owned(),
             reason,
         })?;
-        let unwritable = |cause| ArchiveError::Unwritable { path: file.to_path_buf(), cause };
         if fs::metadata(file).is_ok_and(|metadata| !metadata.is_file()) {
             return Err(unwritable(io::Error::other("it is no regular file")));
         }
-        let mut layer = Layer::of(image, tools)?;
-        let shared = shared.map_or(Ok(None), |program| layer.split_off(program))?;
-        let shared = shared.map(Digested::of).transpose().map_err(unwritable)?;
-        let layer = Digested::of(layer).map_err(unwritable)?;
-        let layers = || shared.iter().chain([&layer]);
-        let mut files = BTreeMap::new();
-        let mut add = |value: &Value| {
-            let content = value.to_string().into_bytes();
-            let blob = Blob {
-                digest: format!("{:x}", Sha256::digest(&content)),
-                length: content.len() as u64,
-            };
-            files.insert(blob.path(), content);
-            blob
+
+        let mut layer = Layer::of(image, busybox)?;
+        let lower_layer = match shared_program {
+            Some(program) => layer.split_off(program)?,
+            None => None,
         };
-        let config =
-            add(&configuration(image, &names, &layers().map(Digested::digest).collect::<Vec<_>>()));
-        let manifest = add(&json!({
-            "schemaVersion": 2,
-            "mediaType": MANIFEST,
-            "config": config.descriptor(CONFIG),
-            "layers": layers().map(|layer| layer.blob.descriptor(LAYER)).collect::<Value>(),
-        }));
-        let mut described = manifest.descriptor(MANIFEST);
-        described["annotations"] = json!({
-            "io.containerd.image.name": names.full,
-            "org.opencontainers.image.ref.name": names.tag,
-        });
-        described["platform"] = json!({ "architecture": architecture(), "os": "linux" });
-        let index = json!({ "schemaVersion": 2, "mediaType": INDEX, "manifests": [described] });
-        // As `docker save` has it since Docker 25.
-        let docker = json!([{
-            "Config": config.path(),
-            "RepoTags": [names.familiar],
-            "Layers": layers().map(|layer| layer.blob.path()).collect::<Value>(),
-            "LayerSources": layers().map(|layer| (layer.digest(), layer.blob.descriptor(LAYER))).collect::<Value>(),
-        }]);
-        let layout = json!({ "imageLayoutVersion": "1.0.0" });
-        let beside = [("index.json", index), ("manifest.json", docker), ("oci-layout", layout)];
-        files.extend(beside.map(|(name, value)| (name.to_owned(), value.to_string().into_bytes())));
+        let lower_layer = lower_layer.map(Digested::new).transpose().map_err(unwritable)?;
+        let layer = Digested::new(layer).map_err(unwritable)?;
+        let layer_blobs: Vec<&Blob> =
+            lower_layer.iter().chain([&layer]).map(|digested| &digested.blob).collect();
+
+        let mut files = BTreeMap::new();
+        let config = add_blob(&mut files, &configuration(image, &names, &layer_blobs));
+        let manifest = add_blob(&mut files, &oci_manifest(&config, &layer_blobs));
+        let top_level_files = [
+            ("index.json", oci_index(&manifest, &names)),
+            ("manifest.json", docker_manifest(&config, &layer_blobs, &names)),
+            ("oci-layout", json!({ "imageLayoutVersion": "1.0.0" })),
+        ];
+        for (name, content) in top_level_files {
+            files.insert(name.to_owned(), content.to_string().into_bytes());
+        }
+
         Ok(Self {
             file: file.to_path_buf(),
             name: names.full,
             id: config.digest(),
-            shared,
+            shared: lower_layer,
             layer,
             files,
         })
     }
 
+    /// Writes the archive atomically: a reader sees either all of it or nothing.
     pub(in crate::targets) fn write(self) -> Result<Archived, ArchiveError> {
-        // A reader sees the whole archive or none. A link stays one.
-        let place = fs::canonicalize(&self.file).unwrap_or_else(|_| self.file.clone());
-        let mut partial = place.clone().into_os_string();
+        // If the file is a symbolic link, replace its target and keep the link.
+        let destination = fs::canonicalize(&self.file).unwrap_or_else(|_| self.file.clone());
+        let mut partial = destination.clone().into_os_string();
         partial.push(".part");
-        let written =
-            File::create(&partial).and_then(|out| self.write_to(out)).and_then(|length| {
-                fs::rename(&partial, &place)?;
-                Ok(length)
-            });
-        match written {
+
+        match self.write_and_rename(Path::new(&partial), &destination) {
             Ok(length) => Ok(Archived { name: self.name, id: self.id, length }),
             Err(cause) => {
-                // What was written of it is of no use; that it cannot be removed is no news
-                // besides.
+                // A failure to remove the partial file would add nothing to the first error.
                 let _ = fs::remove_file(&partial);
                 Err(ArchiveError::Unwritable { path: self.file, cause })
             }
         }
     }
 
-    /// Writes the archive, blobs first.
+    fn write_and_rename(&self, partial: &Path, destination: &Path) -> io::Result<u64> {
+        let length = self.write_to(File::create(partial)?)?;
+        fs::rename(partial, destination)?;
+        Ok(length)
+    }
+
+    /// Writes the archive, starting with the blobs, and returns its size in bytes.
     fn write_to(&self, out: File) -> io::Result<u64> {
         let mut archive = Builder::new(BufWriter::new(out));
         for directory in ["blobs/", "blobs/sha256/"] {
-            archive.append_data(
-                &mut header(EntryType::Directory, (0o755, 0, 0), 0),
-                directory,
-                io::empty(),
-            )?;
+            let mut header = header(EntryType::Directory, DEFAULT_DIRECTORY, 0);
+            archive.append_data(&mut header, directory, io::empty())?;
         }
-        for layer in self.shared.iter().chain([&self.layer]) {
-            layer.append(archive.get_mut())?;
+
+        if let Some(shared_layer) = &self.shared {
+            shared_layer.append_to(archive.get_mut())?;
         }
+        self.layer.append_to(archive.get_mut())?;
+
         for (path, content) in &self.files {
-            archive.append_data(
-                &mut header(EntryType::Regular, (0o644, 0, 0), content.len() as u64),
-                path,
-                content.as_slice(),
-            )?;
+            let mut header = header(EntryType::Regular, DEFAULT_FILE, content.len() as u64);
+            archive.append_data(&mut header, path, content.as_slice())?;
         }
-        let out = archive.into_inner()?.into_inner().map_err(io::IntoInnerError::into_error)?;
+
+        let buffered = archive.into_inner()?;
+        let out = buffered.into_inner().map_err(io::IntoInnerError::into_error)?;
         Ok(out.metadata()?.len())
     }
 }
 
-/// How the image is run, as `docker inspect` shows it.
-fn configuration(image: &Image, names: &reference::Names, layers: &[String]) -> Value {
-    let mut config = Map::new();
-    if image.user != (0, 0) {
-        config.insert("User".into(), format!("{}:{}", image.user.0, image.user.1).into());
-    }
-    let environment: Vec<String> =
-        image.environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    config.insert("Env".into(), json!(environment));
-    config.insert("Entrypoint".into(), json!(image.entrypoint));
-    config.insert("Cmd".into(), json!(image.command));
-    config.insert("WorkingDir".into(), json!(image.directory));
-    let volumes = image.volumes_of_stand_in(&crate::manifest::ImageRef::parse(&names.full));
-    if !volumes.is_empty() {
-        let volumes: Map<String, Value> =
-            volumes.iter().map(|path| (path.display().to_string(), json!({}))).collect();
-        config.insert("Volumes".into(), Value::Object(volumes));
-    }
-    let mut labels = json!({ STANDS_FOR: names.familiar });
-    if let Some(fixture) = image.fixture {
-        labels[FIXTURE] = fixture.into();
-    }
-    config.insert("Labels".into(), labels);
+/// Stores a JSON document in `files` under its digest.
+fn add_blob(files: &mut BTreeMap<String, Vec<u8>>, document: &Value) -> Blob {
+    let content = document.to_string().into_bytes();
+    let blob =
+        Blob { sha256: format!("{:x}", Sha256::digest(&content)), length: content.len() as u64 };
+    files.insert(blob.path(), content);
+    blob
+}
+
+fn oci_manifest(config: &Blob, layers: &[&Blob]) -> Value {
+    let descriptors: Value = layers.iter().map(|layer| layer.descriptor(LAYER_TYPE)).collect();
+    json!({
+        "schemaVersion": 2,
+        "mediaType": MANIFEST_TYPE,
+        "config": config.descriptor(CONFIG_TYPE),
+        "layers": descriptors,
+    })
+}
+
+fn oci_index(manifest: &Blob, names: &reference::Names) -> Value {
+    let mut descriptor = manifest.descriptor(MANIFEST_TYPE);
+    descriptor["annotations"] = json!({
+        "io.containerd.image.name": names.full,
+        "org.opencontainers.image.ref.name": names.tag,
+    });
+    descriptor["platform"] = json!({ "architecture": architecture(), "os": "linux" });
+    json!({ "schemaVersion": 2, "mediaType": INDEX_TYPE, "manifests": [descriptor] })
+}
+
+/// Returns `manifest.json` in the format that `docker save` has written since Docker 25.
+fn docker_manifest(config: &Blob, layers: &[&Blob], names: &reference::Names) -> Value {
+    let paths: Vec<String> = layers.iter().copied().map(Blob::path).collect();
+    let sources: Map<String, Value> =
+        layers.iter().map(|layer| (layer.digest(), layer.descriptor(LAYER_TYPE))).collect();
+    json!([{
+        "Config": config.path(),
+        "RepoTags": [names.familiar],
+        "Layers": paths,
+        "LayerSources": sources,
+    }])
+}
+
+/// Returns the image's configuration, as `docker inspect` shows it.
+fn configuration(image: &Image, names: &reference::Names, layers: &[&Blob]) -> Value {
+    let config = container_defaults(image, names);
+    let created_by = format!("redis-conformance image {}", names.familiar);
+    let layer_digests: Vec<String> = layers.iter().copied().map(Blob::digest).collect();
+
     json!({
         "architecture": architecture(),
         "config": config,
         // Docker Compose 1 looks here for the volumes that a recreated container keeps.
         "container_config": { "Volumes": config.get("Volumes") },
         "created": CREATED,
-        "history": [{ "created": CREATED, "created_by": format!("redis-conformance image {}", names.familiar) }],
+        "history": [{ "created": CREATED, "created_by": created_by }],
         "os": "linux",
-        "rootfs": { "type": "layers", "diff_ids": layers },
+        "rootfs": { "type": "layers", "diff_ids": layer_digests },
     })
 }
 
-/// This machine's architecture in Go's words, which images use.
+/// Returns the part of the configuration that says how to run a container of the image.
+fn container_defaults(image: &Image, names: &reference::Names) -> Map<String, Value> {
+    let mut config = Map::new();
+    let (uid, gid) = image.user;
+    if uid != 0 || gid != 0 {
+        config.insert("User".into(), format!("{uid}:{gid}").into());
+    }
+
+    let environment: Vec<String> =
+        image.environment.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    config.insert("Env".into(), json!(environment));
+    config.insert("Entrypoint".into(), json!(image.entrypoint));
+    config.insert("Cmd".into(), json!(image.command));
+    config.insert("WorkingDir".into(), json!(image.directory));
+
+    let volumes = image.volumes_of_stand_in(&crate::manifest::ImageRef::parse(&names.full));
+    if !volumes.is_empty() {
+        let volumes: Map<String, Value> =
+            volumes.iter().map(|path| (path.display().to_string(), json!({}))).collect();
+        config.insert("Volumes".into(), Value::Object(volumes));
+    }
+
+    let mut labels = json!({ STANDS_FOR: names.familiar });
+    if let Some(fixture) = image.fixture {
+        labels[FIXTURE] = fixture.into();
+    }
+    config.insert("Labels".into(), labels);
+    config
+}
+
+/// Returns this machine's architecture under its Go name, which images use.
 fn architecture() -> &'static str {
     match env::consts::ARCH {
         "x86_64" => "amd64",
@@ -325,11 +377,11 @@ fn architecture() -> &'static str {
         "x86" => "386",
         "powerpc64" => "ppc64le",
         "loongarch64" => "loong64",
-        same => same,
+        other => other,
     }
 }
 
-/// An entry without a time.
+/// Returns a tar header without a timestamp.
 fn header(kind: EntryType, (mode, uid, gid): Rights, length: u64) -> Header {
     let mut header = Header::new_gnu();
     header.set_entry_type(kind);
@@ -341,24 +393,24 @@ fn header(kind: EntryType, (mode, uid, gid): Rights, length: u64) -> Header {
     header
 }
 
-/// Takes the digest of what goes through, and counts it.
-struct Digesting<W> {
+/// A writer that hashes and counts the bytes that pass through it.
+struct DigestingWriter<W> {
     out: W,
     hash: Sha256,
     length: u64,
 }
 
-impl<W: Write> Digesting<W> {
+impl<W: Write> DigestingWriter<W> {
     fn new(out: W) -> Self {
         Self { out, hash: Sha256::new(), length: 0 }
     }
 
     fn finish(self) -> Blob {
-        Blob { digest: format!("{:x}", self.hash.finalize()), length: self.length }
+        Blob { sha256: format!("{:x}", self.hash.finalize()), length: self.length }
     }
 }
 
-impl<W: Write> Write for Digesting<W> {
+impl<W: Write> Write for DigestingWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let count = self.out.write(bytes)?;
         self.hash.update(&bytes[..count]);

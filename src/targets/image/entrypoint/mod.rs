@@ -1,5 +1,8 @@
 //! The official image's entry point and how its server differs from that of this machine: in
 //! protected mode, and in old versions.
+//!
+//! This code runs inside the container of a stand-in image, which is built from this machine's
+//! `redis-server`. Marker files in the image say which version's behaviour to imitate.
 
 mod old_sentinel;
 mod since_8;
@@ -11,7 +14,8 @@ use nix::{
     unistd::geteuid,
 };
 use std::{
-    ffi::OsString,
+    env,
+    ffi::{OsStr, OsString},
     fs, io,
     os::unix::{ffi::OsStrExt, fs::MetadataExt, process::CommandExt},
     path::{Path, PathBuf},
@@ -20,6 +24,7 @@ use std::{
 
 /// The entry point's name.
 pub(super) const NAME: &str = "docker-entrypoint.sh";
+
 /// An image with this file has the entry point of Redis 8 and later.
 pub(super) const SINCE_8: &str = "/usr/local/share/entrypoint-since-8";
 
@@ -34,78 +39,101 @@ pub(super) const BEFORE_7: &str = "/usr/local/share/protected-mode-before-7";
 /// command.
 pub(super) const OF_VALKEY: &str = "/usr/local/share/entrypoint-of-valkey";
 
-/// Where the real `redis-cli` lies in the stand-in for Valkey 9.
+/// The path of the real `redis-cli` in the stand-in for Valkey 9.
 pub(super) const REAL_CLI: &str = "/usr/local/share/cli-of-valkey";
 
-/// The client of Valkey 9, which has a variable of its own for the password.
+/// The number of nested `include` directives that are followed in a config file.
+const MAX_INCLUDE_DEPTH: usize = 8;
+
+/// A shell's exit code for a program that does not exist.
+const EXIT_NOT_FOUND: u8 = 127;
+/// A shell's exit code for a program that cannot be executed.
+const EXIT_NOT_EXECUTABLE: u8 = 126;
+
+/// Acts as the client of Valkey 9, which has its own variable for the password. Returns only if
+/// the real client cannot be started.
 pub(super) fn valkey_cli(arguments: &[OsString]) -> ExitCode {
-    let password = std::env::var_os("VALKEYCLI_AUTH").map(|password| ("REDISCLI_AUTH", password));
-    failed(
-        REAL_CLI.as_ref(),
-        &Command::new(REAL_CLI).arg0("valkey-cli").args(arguments).envs(password).exec(),
-    )
+    let mut command = Command::new(REAL_CLI);
+    command.arg0("valkey-cli").args(arguments);
+    if let Some(password) = env::var_os("VALKEYCLI_AUTH") {
+        command.env("REDISCLI_AUTH", password);
+    }
+    let error = command.exec();
+    report_exec_error(REAL_CLI.as_ref(), &error)
 }
 
-/// The rule for arguments and user: options and `.conf` files are for `redis-server`, which runs as
-/// `redis` where it would be root.
-pub(super) fn entrypoint(mut arguments: Vec<OsString>) -> ExitCode {
-    if arguments.first().is_some_and(|first| {
-        first.as_bytes().starts_with(b"-") || first.as_bytes().ends_with(b".conf")
-    }) {
-        arguments.insert(0, "redis-server".into());
-    }
-    if let Some(first) = arguments.first_mut().filter(|first| *first == "valkey-server") {
-        *first = "redis-server".into();
-    }
-    if Path::new(OF_VALKEY).exists() {
-        arguments.extend(
-            std::env::var("VALKEY_EXTRA_FLAGS")
-                .unwrap_or_default()
-                .split_whitespace()
-                .map(OsString::from),
-        );
-    }
-    let drops = if Path::new(SINCE_8).exists() {
-        since_8::prepare(&arguments)
-    } else if geteuid().is_root()
-        && arguments.first().is_some_and(|first| first == "redis-server")
-        && has_users()
-    {
-        give_to_redis(Path::new(".")).map(|()| true)
-    } else {
-        Ok(false)
-    };
-    if let Err(error) = drops.and_then(|drops| if drops { become_redis() } else { Ok(()) }) {
+/// Acts as `docker-entrypoint.sh`: options and `.conf` files are passed to `redis-server`, which
+/// runs as the user `redis` instead of root. Any other command is run as it is.
+pub(super) fn entrypoint(arguments: Vec<OsString>) -> ExitCode {
+    let command = complete_command(arguments);
+    if let Err(error) = drop_root(&command) {
         eprintln!("{NAME}: {error}");
         return ExitCode::FAILURE;
     }
-    let before = umask(Mode::empty());
-    umask(if before.bits() == 0o022 { Mode::from_bits_truncate(0o077) } else { before });
-    let Some((program, rest)) = arguments.split_first() else { return ExitCode::SUCCESS };
+    tighten_default_umask();
+
+    let Some((program, arguments)) = command.split_first() else { return ExitCode::SUCCESS };
     if program == "redis-server" {
-        return server("redis-server", rest);
+        return server("redis-server", arguments);
     }
-    failed(program, &Command::new(program).args(rest).exec())
+    let error = Command::new(program).args(arguments).exec();
+    report_exec_error(program, &error)
 }
 
-/// Becomes the real server: `redis-server` or `redis-sentinel`.
-pub(super) fn server(name: &str, given: &[OsString]) -> ExitCode {
-    let mut arguments = given.to_vec();
-    let saves_nothing = Path::new(BEFORE_6_2).exists() && !given.is_empty();
-    for (setting, value, is_default) in
-        [("protected-mode", "no", true), ("save", "", saves_nothing)]
-    {
-        if let Some(at) = place_for_default(name, given, setting).filter(|_| is_default) {
-            arguments.splice(at..at, [format!("--{setting}").into(), value.into()]);
-        }
+/// Turns the entry point's arguments into the command to run.
+fn complete_command(mut arguments: Vec<OsString>) -> Vec<OsString> {
+    if arguments.first().is_some_and(|first| is_option_or_config_file(first)) {
+        arguments.insert(0, "redis-server".into());
+    }
+    if arguments.first().is_some_and(|first| first == "valkey-server") {
+        arguments[0] = "redis-server".into();
+    }
+    if Path::new(OF_VALKEY).exists() {
+        let extra_flags = env::var("VALKEY_EXTRA_FLAGS").unwrap_or_default();
+        arguments.extend(extra_flags.split_whitespace().map(OsString::from));
+    }
+    arguments
+}
+
+fn is_option_or_config_file(argument: &OsStr) -> bool {
+    argument.as_bytes().starts_with(b"-") || argument.as_bytes().ends_with(b".conf")
+}
+
+/// Gives the server's files to the user `redis` and switches to that user, if the official entry
+/// point does so for this command.
+fn drop_root(command: &[OsString]) -> io::Result<()> {
+    if Path::new(SINCE_8).exists() {
+        let drops_root = since_8::prepare(command)?;
+        return if drops_root { become_redis() } else { Ok(()) };
     }
 
-    if Path::new(BEFORE_7).exists() && is_open_by_bind(given) {
+    let starts_server = command.first().is_some_and(|program| program == "redis-server");
+    if geteuid().is_root() && starts_server && has_users() {
+        chown_tree_to_redis(Path::new("."))?;
+        become_redis()?;
+    }
+    Ok(())
+}
+
+/// Replaces the default umask, 022, with 077. Any other umask stays.
+fn tighten_default_umask() {
+    // The umask can only be read by setting it.
+    let previous = umask(Mode::empty());
+    let wanted = if previous.bits() == 0o022 { Mode::from_bits_truncate(0o077) } else { previous };
+    umask(wanted);
+}
+
+/// Replaces this process with the real server, with options added that make it behave like the
+/// image's version. `name` is `redis-server` or `redis-sentinel`.
+pub(super) fn server(name: &str, user_arguments: &[OsString]) -> ExitCode {
+    let mut arguments = with_image_defaults(name, user_arguments);
+
+    if Path::new(BEFORE_7).exists() && is_open_by_bind(user_arguments) {
         arguments.extend(["--protected-mode", "no"].map(OsString::from));
     }
     if Path::new(BEFORE_6_2).exists()
-        && is_sentinel(name, given)
-        && let Some(config) = given.first().map(Path::new).filter(|config| config.is_file())
+        && is_sentinel(name, user_arguments)
+        && let Some(config) = config_file(user_arguments)
     {
         if let Err(error) = old_sentinel::resolve_masters(config) {
             // Sentinel needs to write the file too, and exits with its own message.
@@ -114,38 +142,39 @@ pub(super) fn server(name: &str, given: &[OsString]) -> ExitCode {
         arguments.extend(["--sentinel", "resolve-hostnames", "yes"].map(OsString::from));
     }
 
-    // Where `REAL` and `REAL_SENTINEL` lead, without dots, so that `ps` shows it well.
+    // This is the path that `REAL` and `REAL_SENTINEL` name, but without `..`, so that it reads
+    // well in the output of `ps`.
     let program = Path::new("/usr/local/share").join(name);
-    failed(name.as_ref(), &Command::new(program).arg0(name).args(arguments).exec())
+    let error = Command::new(program).arg0(name).args(arguments).exec();
+    report_exec_error(name.as_ref(), &error)
 }
 
-fn is_sentinel(name: &str, arguments: &[OsString]) -> bool {
-    name == "redis-sentinel" || arguments.iter().any(|argument| argument == "--sentinel")
+/// Returns the user's arguments, with options for the defaults in which the image's server differs
+/// from that of this machine.
+fn with_image_defaults(name: &str, user_arguments: &[OsString]) -> Vec<OsString> {
+    let mut arguments = user_arguments.to_vec();
+    let has_no_save_points = Path::new(BEFORE_6_2).exists() && !user_arguments.is_empty();
+
+    if let Some(index) = index_for_default(name, user_arguments, "protected-mode") {
+        insert_option(&mut arguments, index, "protected-mode", "no");
+    }
+    if let Some(index) = index_for_default(name, user_arguments, "save")
+        && has_no_save_points
+    {
+        insert_option(&mut arguments, index, "save", "");
+    }
+    arguments
 }
 
-/// Whether only its `bind` would let other hosts use a server before Redis 7.
-fn is_open_by_bind(arguments: &[OsString]) -> bool {
-    sets(arguments, "protected-mode") && sets(arguments, "bind") && !sets(arguments, "requirepass")
+fn insert_option(arguments: &mut Vec<OsString>, index: usize, setting: &str, value: &str) {
+    arguments.insert(index, format!("--{setting}").into());
+    arguments.insert(index + 1, value.into());
 }
 
-/// Whether an option or the config file has a setting.
-fn sets(arguments: &[OsString], setting: &str) -> bool {
-    let mut options = arguments
-        .iter()
-        .filter_map(|argument| argument.to_str()?.strip_prefix("--")?.split(' ').next());
-    // Reading a pipe would take its content from the server.
-    let file = arguments.first().map(Path::new).filter(|file| file.is_file());
-    options.any(|option| option == setting) || file.is_some_and(|file| mentions(file, setting, 8))
-}
-
-fn failed(program: &std::ffi::OsStr, error: &io::Error) -> ExitCode {
-    eprintln!("{}: {error}", program.display());
-    ExitCode::from(if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 })
-}
-
-/// Where a default of a setting goes so that whatever the user says still wins; nowhere if the
-/// user's file says something, or it is no server.
-fn place_for_default(name: &str, arguments: &[OsString], setting: &str) -> Option<usize> {
+/// Returns the index at which to insert the default of a setting, so that the user's options still
+/// override it. `None` if the user's config file has the setting, or the command starts no Redis
+/// server.
+fn index_for_default(name: &str, arguments: &[OsString], setting: &str) -> Option<usize> {
     let first = arguments.first().map(|first| first.as_bytes());
     let only_prints = matches!(
         first,
@@ -154,96 +183,143 @@ fn place_for_default(name: &str, arguments: &[OsString], setting: &str) -> Optio
     if only_prints || is_sentinel(name, arguments) {
         return None;
     }
+
     match first {
         None => Some(0),
         Some(option) if option.starts_with(b"--") => Some(0),
-        // A file on standard input cannot be looked into; the image's default would come first
-        // there as well.
+        // A config file on standard input cannot be inspected. The image's default would come
+        // first there as well.
         Some(b"-") => Some(1),
-        Some(_) => (!mentions(Path::new(&arguments[0]), setting, 8)).then_some(1),
+        Some(_) if file_has_setting(Path::new(&arguments[0]), setting, MAX_INCLUDE_DEPTH) => None,
+        Some(_) => Some(1),
     }
 }
 
-/// Whether a configuration file, or one that it includes, has a setting.
-fn mentions(file: &Path, setting: &str, depth: usize) -> bool {
-    let Ok(content) = fs::read(file) else { return false };
-    let text = String::from_utf8_lossy(&content);
-    text.lines().any(|line| {
-        let mut words = line.split_whitespace();
-        match words.next().map(str::to_ascii_lowercase).as_deref() {
-            Some(name) if name == setting => true,
-            Some("include") if depth > 0 => {
-                let path = words.next().unwrap_or_default().trim_matches('"');
-                included(Path::new(path)).iter().any(|file| mentions(file, setting, depth - 1))
-            }
-            _ => false,
-        }
-    })
+fn is_sentinel(name: &str, arguments: &[OsString]) -> bool {
+    name == "redis-sentinel" || arguments.iter().any(|argument| argument == "--sentinel")
 }
 
-/// The files that an `include` means: its last part may be a pattern.
-fn included(path: &Path) -> Vec<PathBuf> {
-    let pattern = path
-        .file_name()
-        .map(|name| name.to_string_lossy().into_owned())
-        .filter(|name| name.contains('*'));
-    let (Some(pattern), Some(folder)) = (pattern, path.parent()) else {
-        return vec![path.to_owned()];
+/// Whether a server before Redis 7 would accept other hosts only because it has a `bind`.
+fn is_open_by_bind(arguments: &[OsString]) -> bool {
+    has_setting(arguments, "protected-mode")
+        && has_setting(arguments, "bind")
+        && !has_setting(arguments, "requirepass")
+}
+
+/// Returns the config file that the first argument names, if that is a regular file. A pipe is left
+/// alone: reading it would take its content from the server.
+fn config_file(arguments: &[OsString]) -> Option<&Path> {
+    arguments.first().map(Path::new).filter(|file| file.is_file())
+}
+
+/// Whether an option or the config file has a setting.
+fn has_setting(arguments: &[OsString], setting: &str) -> bool {
+    let config = config_file(arguments);
+    arguments.iter().any(|argument| option_name(argument) == Some(setting))
+        || config.is_some_and(|file| file_has_setting(file, setting, MAX_INCLUDE_DEPTH))
+}
+
+/// Returns `port` for the argument `--port` or `--port 6379`, and `None` if it is not an option.
+fn option_name(argument: &OsStr) -> Option<&str> {
+    argument.to_str()?.strip_prefix("--")?.split(' ').next()
+}
+
+/// Whether a config file, or a file that it includes, has a setting.
+fn file_has_setting(file: &Path, setting: &str, includes_left: usize) -> bool {
+    let Ok(content) = fs::read(file) else { return false };
+
+    for line in String::from_utf8_lossy(&content).lines() {
+        let mut words = line.split_whitespace();
+        let Some(directive) = words.next().map(str::to_ascii_lowercase) else { continue };
+        if directive == setting {
+            return true;
+        }
+        if directive == "include" && includes_left > 0 {
+            let path = words.next().unwrap_or_default().trim_matches('"');
+            let files = included_files(Path::new(path));
+            if files.iter().any(|file| file_has_setting(file, setting, includes_left - 1)) {
+                return true;
+            }
+        }
+    }
+    false
+}
+
+/// Returns the files that an `include` names. The last component of its path may be a pattern.
+fn included_files(path: &Path) -> Vec<PathBuf> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let folder = match path.parent() {
+        Some(folder) if name.contains('*') => folder,
+        _ => return vec![path.to_owned()],
     };
-    let (pattern, entries) =
-        (Glob::shell(&pattern), fs::read_dir(folder).into_iter().flatten().flatten());
+
+    let pattern = Glob::shell(&name);
+    let Ok(entries) = fs::read_dir(folder) else { return Vec::new() };
     entries
+        .flatten()
         .filter(|entry| pattern.matches(&entry.file_name().to_string_lossy()))
         .map(|entry| entry.path())
         .collect()
 }
 
-/// Whether there is more than one user in this user namespace: without them nobody can become
-/// `redis`.
-fn has_users() -> bool {
-    let map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
-    map.lines().filter_map(|line| line.split_whitespace().nth(2)?.parse::<u64>().ok()).sum::<u64>()
-        > 1
+/// Prints why a program could not be started, and returns the exit code that a shell would give.
+fn report_exec_error(program: &OsStr, error: &io::Error) -> ExitCode {
+    eprintln!("{}: {error}", program.display());
+    let is_missing = error.kind() == io::ErrorKind::NotFound;
+    ExitCode::from(if is_missing { EXIT_NOT_FOUND } else { EXIT_NOT_EXECUTABLE })
 }
 
-/// `find . \! -user redis -exec chown redis '{}' +`
-fn give_to_redis(path: &Path) -> io::Result<()> {
+/// Whether this user namespace has more than one user. If not, no process can become `redis`.
+fn has_users() -> bool {
+    let uid_map = fs::read_to_string("/proc/self/uid_map").unwrap_or_default();
+    // The third column is the length of a range of users.
+    let user_count: u64 = uid_map
+        .lines()
+        .filter_map(|line| line.split_whitespace().nth(2)?.parse::<u64>().ok())
+        .sum();
+    user_count > 1
+}
+
+/// Does the same as `find . \! -user redis -exec chown redis '{}' +`.
+fn chown_tree_to_redis(path: &Path) -> io::Result<()> {
     let metadata = fs::symlink_metadata(path)?;
-    if metadata.uid() != REDIS {
-        std::os::unix::fs::chown(path, Some(REDIS), None).map_err(|error| {
-            io::Error::new(
-                error.kind(),
-                format!("changing ownership of '{}': {error}", path.display()),
-            )
-        })?;
+    if metadata.uid() != REDIS
+        && let Err(error) = std::os::unix::fs::chown(path, Some(REDIS), None)
+    {
+        let message = format!("changing ownership of '{}': {error}", path.display());
+        return Err(io::Error::new(error.kind(), message));
     }
+
     if metadata.is_dir() {
         for entry in fs::read_dir(path)? {
-            give_to_redis(&entry?.path())?;
+            chown_tree_to_redis(&entry?.path())?;
         }
     }
     Ok(())
 }
 
+/// Returns the primary group of the user `redis` from `/etc/passwd`. The default is its uid.
 fn redis_group() -> io::Result<u32> {
-    let users = fs::read_to_string("/etc/passwd")?;
-    Ok(users
+    let passwd = fs::read_to_string("/etc/passwd")?;
+    let gid: Option<u32> = passwd
         .lines()
-        .find_map(|line| line.strip_prefix("redis:")?.split(':').nth(2)?.parse().ok())
-        .unwrap_or(REDIS))
+        .find_map(|line| line.strip_prefix("redis:")?.split(':').nth(2)?.parse().ok());
+    Ok(gid.unwrap_or(REDIS))
 }
 
-/// Containers are on Linux.
+/// Always fails: containers run only on Linux.
 #[cfg(not(target_os = "linux"))]
 fn become_redis() -> io::Result<()> {
     redis_group().and(Err(io::ErrorKind::Unsupported.into()))
 }
 
-/// `setpriv --reuid=redis --regid=redis --clear-groups`
+/// Does the same as `setpriv --reuid=redis --regid=redis --clear-groups`.
 #[cfg(target_os = "linux")]
 fn become_redis() -> io::Result<()> {
     use nix::unistd::{Gid, Uid, setgroups, setresgid, setresuid};
-    let (user, group) = (Uid::from_raw(REDIS), Gid::from_raw(redis_group()?));
+
+    let user = Uid::from_raw(REDIS);
+    let group = Gid::from_raw(redis_group()?);
     setgroups(&[]).map_err(|error| io::Error::other(format!("setgroups failed: {error}")))?;
     setresgid(group, group, group)
         .map_err(|error| io::Error::other(format!("setresgid failed: {error}")))?;
@@ -269,7 +345,7 @@ mod tests {
         #[case] place: Option<usize>,
     ) {
         let arguments: Vec<OsString> = arguments.iter().map(OsString::from).collect();
-        assert_eq!(place_for_default(name, &arguments, "protected-mode"), place);
+        assert_eq!(index_for_default(name, &arguments, "protected-mode"), place);
     }
 
     #[test]
@@ -279,11 +355,11 @@ mod tests {
             (directory.path().join("redis.conf"), directory.path().join("inner.conf"));
         fs::write(&outer, format!("port 6379\ninclude {}\n", inner.display()))?;
         fs::write(&inner, "Protected-Mode yes\n")?;
-        assert!(mentions(&outer, "protected-mode", 8));
+        assert!(file_has_setting(&outer, "protected-mode", 8));
         fs::write(&outer, format!("include {}\n", directory.path().join("inn*.conf").display()))?;
-        assert!(mentions(&outer, "protected-mode", 8), "an include takes patterns");
+        assert!(file_has_setting(&outer, "protected-mode", 8), "an include takes patterns");
         fs::write(&inner, "# protected-mode yes\n")?;
-        assert!(!mentions(&outer, "protected-mode", 8));
+        assert!(!file_has_setting(&outer, "protected-mode", 8));
         Ok(())
     }
 }

@@ -1,5 +1,5 @@
-//! Before 6.2, a Sentinel resolves the name of its master once, and keeps only the address in its
-//! config file.
+//! Imitates a Sentinel before 6.2, which resolves the host name of its master once and keeps only
+//! the address in its config file.
 
 use std::{
     fs, io,
@@ -7,28 +7,33 @@ use std::{
     path::Path,
 };
 
-/// Replaces the names in the file. A later Sentinel would follow a name to a new pod, and so
-/// survive more than the image does.
+/// Replaces the host names of the masters in a config file with their addresses. A newer Sentinel
+/// would follow a name to a new pod, and so survive more than the real image does.
 pub(super) fn resolve_masters(config: &Path) -> io::Result<()> {
-    let text = fs::read_to_string(config)?;
-    let lines = text
+    let original = fs::read_to_string(config)?;
+    let resolved: String = original
         .split_inclusive('\n')
-        .map(|line| with_address(line, resolve).unwrap_or_else(|| line.to_owned()));
-    let resolved: String = lines.collect();
-    if resolved == text { Ok(()) } else { fs::write(config, resolved) }
+        .map(|line| with_address(line, resolve).unwrap_or_else(|| line.to_owned()))
+        .collect();
+    if resolved == original { Ok(()) } else { fs::write(config, resolved) }
 }
 
-/// Sentinel itself reports a name that does not resolve.
+/// Returns an address of the host, preferably IPv4. `None` if the name does not resolve, which
+/// Sentinel itself then reports.
 fn resolve(host: &str) -> Option<IpAddr> {
-    (host, 0).to_socket_addrs().ok()?.min_by_key(SocketAddr::is_ipv6).map(|address| address.ip())
+    let addresses = (host, 0).to_socket_addrs().ok()?;
+    addresses.min_by_key(SocketAddr::is_ipv6).map(|address| address.ip())
 }
 
+/// Returns a `sentinel monitor` line with its host replaced by an address. `None` for any other
+/// line, and for a host that does not resolve.
 fn with_address(line: &str, resolve: impl Fn(&str) -> Option<IpAddr>) -> Option<String> {
     let words: Vec<&str> = line.split_whitespace().collect();
     let [sentinel, monitor, name, host, port, quorum] = words[..] else { return None };
     if !sentinel.eq_ignore_ascii_case("sentinel") || !monitor.eq_ignore_ascii_case("monitor") {
         return None;
     }
+
     let address = resolve(host.trim_matches(['"', '\'']))?;
     Some(format!("sentinel monitor {name} {address} {port} {quorum}\n"))
 }

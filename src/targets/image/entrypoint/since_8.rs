@@ -1,5 +1,6 @@
-//! What the entry point does since Redis 8: it drops root only where it may, and leaves alone what
-//! is not the server's own.
+//! Imitates the entry point of Redis 8 and later. It drops root only if the container has the
+//! capabilities for that, and changes permissions only in folders that hold nothing but the
+//! server's own files.
 
 use super::{REDIS, has_users, redis_group};
 use nix::unistd::getuid;
@@ -15,33 +16,52 @@ use std::{
     path::{Path, PathBuf},
 };
 
+// The three permission bits that a file mode has for each of owner, group and others.
 const READ: u32 = 4;
 const WRITE: u32 = 2;
 const ENTER: u32 = 1;
+
+// The positions of those bits in a file mode.
+const OWNER_SHIFT: u32 = 6;
+const GROUP_SHIFT: u32 = 3;
+
+// Bits in a set of Linux capabilities.
+const CAP_SETGID: u64 = 1 << 6;
+const CAP_SETUID: u64 = 1 << 7;
+
 const REMEDY: &str = "Use SKIP_FIX_PERMS=1 to skip permission changes.";
 
-/// Gives the server's files to `redis` where it could not use them, and returns whether the server
-/// is to become `redis`.
-pub(super) fn prepare(arguments: &[OsString]) -> io::Result<bool> {
-    let Some((program, rest)) = arguments.split_first() else { return Ok(false) };
-    let Some(sentinel) = starts_sentinel(Path::new(program), rest) else { return Ok(false) };
-    let drops = !is_set("SKIP_DROP_PRIVS") && getuid().is_root() && has_users() && may_drop()?;
-    if !drops || is_set("SKIP_FIX_PERMS") {
-        return Ok(drops);
+/// Gives the user `redis` the access to the server's files that it lacks. Returns whether the
+/// server must then run as `redis`.
+pub(super) fn prepare(command: &[OsString]) -> io::Result<bool> {
+    let Some((program, arguments)) = command.split_first() else { return Ok(false) };
+    let Some(is_sentinel) = starts_sentinel(Path::new(program), arguments) else {
+        return Ok(false);
+    };
+    if is_set("SKIP_DROP_PRIVS") || !can_drop_root()? {
+        return Ok(false);
     }
+    if is_set("SKIP_FIX_PERMS") {
+        return Ok(true);
+    }
+
     let group = redis_group()?;
-    if !sentinel {
-        give_data(Path::new("."), group)?;
+    if !is_sentinel {
+        fix_data_permissions(Path::new("."), group)?;
     }
-    if let Some(file) = rest.first().filter(|first| !first.as_bytes().starts_with(b"-")) {
-        give_configuration(Path::new(file), group, if sentinel { READ | WRITE } else { READ })?;
+    if let Some(config) = arguments.first()
+        && !config.as_bytes().starts_with(b"-")
+    {
+        let needed = if is_sentinel { READ | WRITE } else { READ };
+        fix_config_permissions(Path::new(config), group, needed)?;
     }
     Ok(true)
 }
 
-/// Whether the command starts a Sentinel or a Redis; `None` for any other program.
+/// Whether the command starts a Sentinel rather than a Redis server. `None` for any other program.
 fn starts_sentinel(program: &Path, arguments: &[OsString]) -> Option<bool> {
-    match program.strip_prefix("/usr/local/bin").unwrap_or(program).to_str()? {
+    let name = program.strip_prefix("/usr/local/bin").unwrap_or(program);
+    match name.to_str()? {
         "redis-sentinel" => Some(true),
         "redis-server" => Some(arguments.iter().any(|argument| argument == "--sentinel")),
         _ => None,
@@ -52,22 +72,24 @@ fn is_set(variable: &str) -> bool {
     env::var_os(variable).is_some_and(|value| !value.is_empty())
 }
 
-/// Whether the container may have `CAP_SETGID` and `CAP_SETUID`, bits 6 and 7 of the bounding set.
-fn may_drop() -> io::Result<bool> {
+/// Whether this process is root, and can become another user.
+fn can_drop_root() -> io::Result<bool> {
+    if !getuid().is_root() || !has_users() {
+        return Ok(false);
+    }
+
     let status = fs::read_to_string("/proc/self/status")?;
-    let bounding = status
+    let bounding_set = status
         .lines()
         .find_map(|line| u64::from_str_radix(line.strip_prefix("CapBnd:")?.trim(), 16).ok());
-    Ok(bounding.is_none_or(|set| set >> 6 & 3 == 3))
+    let needed = CAP_SETGID | CAP_SETUID;
+    Ok(bounding_set.is_none_or(|capabilities| capabilities & needed == needed))
 }
 
-fn give_data(folder: &Path, group: u32) -> io::Result<()> {
-    let is_known = |path: &Path| {
-        path.extension().is_some_and(|end| end == "rdb")
-            || path.ends_with("appendonlydir") && path.is_dir()
-    };
-    let entries = entries(folder)?;
-    if let Some(unknown) = entries.iter().find(|path| !is_known(path)) {
+/// Lets `redis` read and write its data folder, unless that has entries that are not Redis data.
+fn fix_data_permissions(folder: &Path, group: u32) -> io::Result<()> {
+    let entries = list_folder(folder)?;
+    if let Some(unknown) = entries.iter().find(|path| !is_redis_data(path)) {
         println!(
             "Notice: Unknown file '{}' found in data dir. Permissions will not be modified. \
              {REMEDY}",
@@ -75,69 +97,85 @@ fn give_data(folder: &Path, group: u32) -> io::Result<()> {
         );
         return Ok(());
     }
-    give(folder, group, READ | WRITE)?;
-    for path in entries {
-        give(&path, group, READ | WRITE)?;
-        if path.is_dir() {
-            for path in self::entries(&path)? {
-                give(&path, group, READ | WRITE)?;
+
+    grant_access(folder, group, READ | WRITE)?;
+    for entry in entries {
+        grant_access(&entry, group, READ | WRITE)?;
+        if entry.is_dir() {
+            for file in list_folder(&entry)? {
+                grant_access(&file, group, READ | WRITE)?;
             }
         }
     }
     Ok(())
 }
 
-fn give_configuration(file: &Path, group: u32, needs: u32) -> io::Result<()> {
-    let Some(folder) = file.parent().filter(|_| file.is_file()) else { return Ok(()) };
-    let folder = if folder.as_os_str().is_empty() { Path::new(".") } else { folder };
-    if let Some(unknown) = entries(folder)?.iter().find(|path| path.file_name() != file.file_name())
-    {
-        let (unknown, folder) = (unknown.display(), folder.display());
+/// Whether the path is a snapshot, or the folder of the append-only files.
+fn is_redis_data(path: &Path) -> bool {
+    let is_snapshot = path.extension().is_some_and(|extension| extension == "rdb");
+    is_snapshot || (path.ends_with("appendonlydir") && path.is_dir())
+}
+
+/// Lets `redis` use its config file and the folder of that file, unless the folder has other
+/// entries.
+fn fix_config_permissions(file: &Path, group: u32, needed: u32) -> io::Result<()> {
+    if !file.is_file() {
+        return Ok(());
+    }
+    let Some(parent) = file.parent() else { return Ok(()) };
+    let folder = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
+
+    let entries = list_folder(folder)?;
+    if let Some(unknown) = entries.iter().find(|path| path.file_name() != file.file_name()) {
         println!(
-            "Notice: Unknown file '{unknown}' found in '{folder}'. Permissions will not be \
-             modified. {REMEDY}"
+            "Notice: Unknown file '{}' found in '{}'. Permissions will not be modified. {REMEDY}",
+            unknown.display(),
+            folder.display()
         );
         return Ok(());
     }
-    give(folder, group, needs)?;
-    give(file, group, needs)
+
+    grant_access(folder, group, needed)?;
+    grant_access(file, group, needed)
 }
 
-fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+fn list_folder(folder: &Path) -> io::Result<Vec<PathBuf>> {
     fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect()
 }
 
-/// Changes owner and mode where `redis` lacks what it needs. What cannot be changed is a warning:
-/// the server may do without.
-fn give(path: &Path, group: u32, needs: u32) -> io::Result<()> {
+/// Changes the owner and mode of a path, if `redis` lacks any of the `needed` permission bits. A
+/// change that fails is only a warning: the server may work without it.
+fn grant_access(path: &Path, group: u32, needed: u32) -> io::Result<()> {
     let metadata = fs::metadata(path)?;
-    if granted(&metadata, group) & needs == needs {
+    if permissions_of_redis(&metadata, group) & needed == needed {
         return Ok(());
     }
+
     if let Err(error) = chown(path, Some(REDIS), None) {
         println!(
             "Warning: cannot change owner to 'redis' for '{}': {error}. {REMEDY}",
             path.display()
         );
     }
-    let enter = if metadata.is_dir() { ENTER } else { 0 };
-    if let Err(error) = fs::set_permissions(
-        path,
-        Permissions::from_mode(metadata.mode() & 0o7777 | (needs | enter) << 6),
-    ) {
+
+    let added = if metadata.is_dir() { needed | ENTER } else { needed };
+    let mode = (metadata.mode() & 0o7777) | (added << OWNER_SHIFT);
+    if let Err(error) = fs::set_permissions(path, Permissions::from_mode(mode)) {
         println!("Warning: cannot change mode for '{}': {error}. {REMEDY}", path.display());
     }
     Ok(())
 }
 
-/// What the user `redis` may do with a file.
-fn granted(metadata: &Metadata, group: u32) -> u32 {
-    let shift = match (metadata.uid(), metadata.gid()) {
-        (REDIS, _) => 6,
-        (_, of) if of == group => 3,
-        _ => 0,
+/// Returns the permission bits of a file that apply to the user `redis`, whose group is `group`.
+fn permissions_of_redis(metadata: &Metadata, group: u32) -> u32 {
+    let shift = if metadata.uid() == REDIS {
+        OWNER_SHIFT
+    } else if metadata.gid() == group {
+        GROUP_SHIFT
+    } else {
+        0
     };
-    metadata.mode() >> shift & 7
+    (metadata.mode() >> shift) & (READ | WRITE | ENTER)
 }
 
 #[cfg(test)]
@@ -165,10 +203,10 @@ mod tests {
         fs::write(&own, "")?;
         fs::write(&other, "")?;
         fs::set_permissions(&own, Permissions::from_mode(0o400))?;
-        give_data(folder.path(), 1)?;
+        fix_data_permissions(folder.path(), 1)?;
         assert_eq!(fs::metadata(&own)?.mode() & 0o777, 0o400);
         fs::remove_file(other)?;
-        give_data(folder.path(), 1)?;
+        fix_data_permissions(folder.path(), 1)?;
         assert_eq!(fs::metadata(&own)?.mode() & 0o777, 0o600);
         Ok(())
     }

@@ -1,34 +1,37 @@
-//! Which fields of API objects hold names, and how; it translates none.
+//! Tables of the fields in Kubernetes objects that hold names. The parent module translates these
+//! fields.
 
 pub(super) const NAMESPACE: &str = "Namespace";
-/// The label by which a namespace is selected by its name.
+/// The label that holds a namespace's name, for use in selectors.
 pub(super) const METADATA_NAME: &str = "kubernetes.io/metadata.name";
 
-/// What a field holds.
+/// The way in which a field holds names.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Field {
-    /// Fields below it, each with a pattern as in [`FIELDS`].
+    /// Nested fields, each with a pointer pattern as in [`FIELDS`].
     Within(&'static [(&'static str, Field)]),
     /// The name of an object of this kind.
     Name(&'static str),
-    /// A map that names an object: `kind`, `name`, `namespace`.
+    /// An object reference with `kind`, `name` and `namespace`.
     Reference,
-    /// Whom a binding gives rights.
+    /// A subject of a role binding.
     Subject,
-    /// A requirement of a selector of namespaces.
+    /// A match expression of a namespace selector.
     Expression,
-    /// A text in which host names of Services are rewritten.
+    /// Text that may contain host names of Services. A rewrite is reported to the user.
     Text,
-    /// The same, and its value is not reported.
+    /// Like `Text`, but a rewrite is not reported.
     Secret,
-    /// The same, as base64.
+    /// Like `Secret`, but encoded as base64.
     Base64,
-    /// Words that the cluster wrote: names are put back, none goes out.
+    /// A message from the cluster. It is only translated back to the names in the manifests.
     Words,
 }
 
-/// Kind (empty: all), pattern of the pointer (`*`: every entry of a list or map), and what the
-/// field holds.
+/// The fields outside of pod specs.
+///
+/// Each row has the kind (empty for all kinds), a JSON pointer in which `*` matches every entry of
+/// a list or map, and the way in which the field holds names.
 pub(super) const FIELDS: &[(&str, &str, Field)] = &[
     ("", "/metadata/ownerReferences/*", Field::Reference),
     ("", "/status/conditions/*/message", Field::Words),
@@ -64,7 +67,7 @@ pub(super) const FIELDS: &[(&str, &str, Field)] = &[
     ),
 ];
 
-/// Fields of a pod's specification.
+/// The fields of a pod spec.
 pub(super) const POD: &[(&str, Field)] = &[
     ("/affinity/*/preferredDuringSchedulingIgnoredDuringExecution/*/podAffinityTerm", AFFINITY),
     ("/affinity/*/requiredDuringSchedulingIgnoredDuringExecution/*", AFFINITY),
@@ -86,7 +89,7 @@ const CONTAINER: Field = Field::Within(&[
     ("/startupProbe/exec/command/*", Field::Text),
 ]);
 
-/// A claim, a claim template or a volume.
+/// The fields of a PersistentVolumeClaim, a claim template or a PersistentVolume.
 const CLAIM: Field = Field::Within(&[
     ("/metadata/annotations/volume.beta.kubernetes.io~1storage-class", Field::Name("StorageClass")),
     ("/spec/storageClassName", Field::Name("StorageClass")),
@@ -100,7 +103,7 @@ const BINDING: Field =
 const AFFINITY: Field =
     Field::Within(&[("/namespaceSelector", SELECTOR), ("/namespaces/*", Field::Name(NAMESPACE))]);
 
-/// A selector of namespaces.
+/// The fields of a namespace selector.
 const SELECTOR: Field = Field::Within(&[
     ("/matchExpressions/*", Field::Expression),
     ("/matchLabels/kubernetes.io~1metadata.name", Field::Name(NAMESPACE)),

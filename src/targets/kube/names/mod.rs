@@ -1,5 +1,8 @@
-//! The names of one scenario on a cluster that it shares: what goes out is renamed, what comes back
-//! is put right; it talks to nobody.
+//! Translates between the names in the manifests and one scenario's names on a shared cluster.
+//!
+//! Namespaces and most cluster-scoped objects get a suffix per scenario, so `mcp` becomes
+//! `mcp-121f-7`. References to them and the host names of Services are rewritten to match. Objects
+//! that are read from the cluster are translated back. This module does no I/O.
 
 mod fields;
 #[cfg(test)]
@@ -14,29 +17,31 @@ use std::{
     sync::{PoisonError, RwLock, RwLockReadGuard},
 };
 
-/// The label that namespaces and cluster-scoped objects bear on the cluster, and in a namespace
-/// that was lent everything: the id of the run.
+/// The label that holds the run's ID. It is set on namespaces and cluster-scoped objects, and on
+/// every object in the namespace of `--namespace`.
 pub(super) const RUN_LABEL: &str = "redis-conformance.io/run";
-/// The label beside it: the suffix of the scenario.
+/// The label that holds the scenario's suffix. It is set together with [`RUN_LABEL`].
 pub(super) const SCENARIO_LABEL: &str = "redis-conformance.io/scenario";
 
-/// What a DNS label may have.
-const LABEL_LIMIT: usize = 63;
-/// What the name of most other objects may have.
-const NAME_LIMIT: usize = 253;
-/// Digits of the hash in a name that had to be cut.
-const DIGITS: usize = 8;
-const SERVICE: &str = ".svc";
+/// The maximum length of a DNS label, and so of a namespace's name.
+const MAX_DNS_LABEL_LENGTH: usize = 63;
+/// The maximum length of the names of most other objects.
+const MAX_NAME_LENGTH: usize = 253;
+/// The minimum number of hash digits in a truncated name.
+const MIN_HASH_DIGITS: usize = 8;
+/// The label that follows the namespace in the host name of a Service.
+const SERVICE_DOMAIN: &str = ".svc";
 
-/// Namespaces of the cluster itself. What a set puts into one lands in a renamed one, but a
-/// reference to one means the cluster's: its DNS.
-const OF_THE_CLUSTER: &[&str] = &["kube-node-lease", "kube-public", "kube-system"];
+/// The cluster's own namespaces. Objects that the manifests put into one go to a renamed copy. A
+/// reference to one is not rewritten, because it means the real namespace, as for the cluster's
+/// DNS.
+const SYSTEM_NAMESPACES: &[&str] = &["kube-node-lease", "kube-public", "kube-system"];
 
-/// Cluster-scoped kinds whose objects are renamed: every reference to them is known here.
+/// The cluster-scoped kinds whose objects are renamed. All fields that refer to them are known.
 ///
-/// The others keep their names: it is a part of what they are (a CustomResourceDefinition's is
-/// `<plural>.<group>`), or fields that nobody here knows refer to them (a ClusterIssuer).
-const RENAMED: &[&str] = &[
+/// Other kinds keep their names. Either the name has a fixed form (`<plural>.<group>` for a
+/// CustomResourceDefinition), or unknown fields refer to it (as to a ClusterIssuer).
+const RENAMED_KINDS: &[&str] = &[
     "ClusterRole",
     "ClusterRoleBinding",
     "IngressClass",
@@ -54,85 +59,94 @@ const RENAMED: &[&str] = &[
     "VolumeAttributesClass",
 ];
 
-/// The names of one scenario on a cluster that it shares with others.
+/// Translates the names of one scenario on a shared cluster.
 ///
-/// What goes out and comes back is as it was, for every object that does not itself speak of this
-/// scenario's names on the cluster or bear its labels; an empty map of labels is as none.
+/// [`Names::incoming`] reverses [`Names::outgoing`], unless the original object already uses the
+/// scenario's cluster names or labels. An empty map of labels counts as no labels.
 #[derive(Debug)]
 pub(super) struct Names {
-    /// `121f-7`: what distinguishes this scenario's names from all others.
+    /// Makes this scenario's names unique, for example `121f-7`.
     suffix: String,
     run: String,
-    known: RwLock<Known>,
-    /// The one namespace that the cluster gives; nothing of the scenario is outside of it that
-    /// could be inside.
-    lent: Option<String>,
+    table: RwLock<NameTable>,
+    /// The namespace of `--namespace`, which holds all namespaced objects of the scenario.
+    fixed_namespace: Option<String>,
 }
 
-/// An object as the cluster gets it.
+/// An object that has been translated for the cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Outgoing {
-    /// The object, renamed.
     pub(super) object: Value,
-    /// Where a host name was rewritten in a text that is no secret:
+    /// The fields outside of Secrets in which a host name was rewritten, such as
     /// `Deployment mcp/server, /spec/…/env/0/value`.
     pub(super) rewritten: Vec<String>,
 }
 
 impl Names {
-    /// The names of a run's scenario, which the number distinguishes from the run's others.
+    /// Creates the translator for the scenario with this `number` in a run.
     pub(super) fn new(run: &str, number: usize) -> Self {
-        let last = run.rsplit('-').next().unwrap_or(run);
+        let short_run_id = run.rsplit('-').next().unwrap_or(run);
         Self {
-            suffix: format!("{last}-{number}"),
+            suffix: format!("{short_run_id}-{number}"),
             run: run.to_owned(),
-            known: RwLock::default(),
-            lent: None,
+            table: RwLock::default(),
+            fixed_namespace: None,
         }
     }
 
-    /// The same in one namespace that was lent to the run: the namespace of the manifests, of which
-    /// there must be one, gets its name, and what lives in it bears the labels.
-    pub(super) fn within(self, namespace: Option<String>) -> Self {
-        Self { lent: namespace, ..self }
+    /// Confines the scenario to the namespace of `--namespace`, if there is one. The manifests must
+    /// then use a single namespace. It gets that name, and its objects get the scenario's labels.
+    pub(super) fn within(self, fixed_namespace: Option<String>) -> Self {
+        Self { fixed_namespace, ..self }
     }
 
-    /// The labels by which what this scenario made is found on the cluster; both are on namespaces
-    /// and cluster-scoped objects only, and in a namespace that was lent on everything.
+    /// Returns the run label and the scenario label with their values. They identify the scenario's
+    /// objects on the cluster; see [`RUN_LABEL`].
     pub(super) fn labels(&self) -> [(&'static str, &str); 2] {
         [(RUN_LABEL, &self.run), (SCENARIO_LABEL, &self.suffix)]
     }
 
-    /// The namespace on the cluster: a DNS label if the name is one, distinct for distinct names.
+    /// Returns the name of a namespace on the cluster. A valid DNS label stays valid, and distinct
+    /// names stay distinct.
     pub(super) fn namespace(&self, name: &str) -> String {
-        self.learn(NAMESPACE, name, false)
+        self.register(NAMESPACE, name, ReferenceHandling::Unchanged)
     }
 
-    /// Declares the namespace in which the object lives, or the object itself if it lives in none:
-    /// from now on, references to it are rewritten. References to what the set does not bring (a
-    /// storage class `standard`) stay as they are.
+    /// Declares the object's namespace, or the object itself if it is cluster-scoped. From now on,
+    /// references to it are rewritten. References to undeclared objects, such as the cluster's
+    /// storage class `standard`, stay as they are.
     pub(super) fn declare(&self, object: &Value, namespaced: bool) {
-        let ObjectKey { kind, namespace, name } = key(object);
-        let (kind, name) = if namespaced { (NAMESPACE, namespace) } else { (kind.as_str(), name) };
-        if !name.is_empty() {
-            self.learn(kind, &name, kind != NAMESPACE || !OF_THE_CLUSTER.contains(&name.as_str()));
+        let key = key(object);
+        let kind = if namespaced { NAMESPACE } else { key.kind.as_str() };
+        let name = if namespaced { key.namespace.as_str() } else { key.name.as_str() };
+        if name.is_empty() {
+            return;
         }
+
+        let is_system_namespace = kind == NAMESPACE && SYSTEM_NAMESPACES.contains(&name);
+        let references = if is_system_namespace {
+            ReferenceHandling::Unchanged
+        } else {
+            ReferenceHandling::Rewritten
+        };
+        self.register(kind, name, references);
     }
 
-    /// The name on the cluster of an object without a namespace: another one if it was declared.
+    /// Returns the name of a cluster-scoped object on the cluster. Apart from namespaces, only
+    /// declared objects are renamed.
     pub(super) fn cluster_scoped(&self, kind: &str, name: &str) -> String {
         if kind == NAMESPACE {
             return self.namespace(name);
         }
-        self.known().name(Way::Out, kind, name).unwrap_or_else(|| name.to_owned())
+        self.table().name(NameDirection::ToCluster, kind, name).unwrap_or_else(|| name.to_owned())
     }
 
-    /// The object as the cluster gets it, whose server says whether its kind lives in namespaces.
-    /// It must have its `kind`, as for the opposite.
+    /// Translates an object of the manifests for the cluster. The object must have a `kind`, and
+    /// `namespaced` is the scope that the API server reports for that kind.
     pub(super) fn outgoing(&self, mut object: Value, namespaced: bool) -> Outgoing {
         let key = key(&object);
         if !namespaced {
-            // Objects of an unknown kind are taken to live in a namespace.
+            // Objects of an unknown kind were assumed to be namespaced, so they may have one.
             pointer::remove(&mut object, "/metadata/namespace");
             if !key.name.is_empty() {
                 object["metadata"]["name"] = self.cluster_scoped(&key.kind, &key.name).into();
@@ -140,367 +154,427 @@ impl Names {
         } else if !key.namespace.is_empty() {
             object["metadata"]["namespace"] = self.namespace(&key.namespace).into();
         }
-        let known = self.known();
-        for metadata in self.labelled(&known, &key, namespaced, &object) {
-            for (name, value) in self.labels() {
-                pointer::set(&mut object, &label(&metadata, name), json!(value));
+
+        let table = self.table();
+        for metadata in self.labelled_metadata(&table, &key, namespaced, &object) {
+            for (label, value) in self.labels() {
+                pointer::set(&mut object, &label_pointer(&metadata, label), json!(value));
             }
         }
-        let mut translation =
-            Translation { known: &known, way: Way::Out, key: &key, rewritten: Vec::new() };
-        let object = translation.whole(object);
+
+        let mut translation = Translation::new(&table, NameDirection::ToCluster, &key);
+        let object = translation.translate_object(object);
         Outgoing { object, rewritten: translation.rewritten }
     }
 
-    /// The object as the manifests would speak of it: the opposite of [`Names::outgoing`]; in
-    /// events and conditions, free text as well.
+    /// Translates a live object back to the names in the manifests, including the messages of
+    /// events and conditions. The object must have a `kind`.
     pub(super) fn incoming(&self, mut object: Value) -> Value {
         let mut key = key(&object);
-        let known = self.known();
-        if let Some(namespace) = known.name(Way::In, NAMESPACE, &key.namespace) {
+        let table = self.table();
+        if let Some(namespace) = table.name(NameDirection::ToManifest, NAMESPACE, &key.namespace) {
             object["metadata"]["namespace"] = namespace.into();
         }
-        if let Some(name) = known.name(Way::In, &key.kind, &key.name) {
+        if let Some(name) = table.name(NameDirection::ToManifest, &key.kind, &key.name) {
             object["metadata"]["name"] = name.as_str().into();
             key.name = name;
         }
-        // A live object that has no namespace is of a kind that has none.
+
+        // A live object has a namespace exactly if its kind is namespaced.
         let namespaced = !key.namespace.is_empty();
-        for metadata in self.labelled(&known, &key, namespaced, &object) {
-            let removed = self
-                .labels()
-                .map(|(name, _)| pointer::remove(&mut object, &label(&metadata, name)).is_some());
-            let labels = format!("{metadata}/labels");
-            if removed.contains(&true) && json::map(&object, &labels).is_empty() {
-                pointer::remove(&mut object, &labels);
-            }
+        for metadata in self.labelled_metadata(&table, &key, namespaced, &object) {
+            self.remove_labels(&mut object, &metadata);
         }
-        Translation { known: &known, way: Way::In, key: &key, rewritten: Vec::new() }.whole(object)
+
+        Translation::new(&table, NameDirection::ToManifest, &key).translate_object(object)
     }
 
-    /// Whether an object that is in no namespace is this scenario's or the cluster's own, and not
-    /// another scenario's alone. Of those that keep their names several have the same, which bears
-    /// the labels of the last.
+    /// Whether the scenario may see a cluster-scoped object, which it may unless the object belongs
+    /// only to other scenarios.
+    ///
+    /// The label alone does not decide that: several scenarios can share an object that is not
+    /// renamed, and it has the labels of the last one.
     pub(super) fn is_visible(&self, object: &Value) -> bool {
         let ObjectKey { kind, name, .. } = key(object);
-        object["metadata"]["labels"][SCENARIO_LABEL].is_null()
-            || self.known().name(Way::In, &kind, &name).is_some()
+        let belongs_to_cluster = object["metadata"]["labels"][SCENARIO_LABEL].is_null();
+        belongs_to_cluster || self.table().name(NameDirection::ToManifest, &kind, &name).is_some()
     }
 
-    /// Whether an object bears this scenario's labels.
+    /// Whether an object has this scenario's labels.
     pub(super) fn is_ours(&self, object: &Value) -> bool {
         self.labels().iter().all(|(label, value)| object["metadata"]["labels"][*label] == *value)
     }
 
-    /// The name under which a client pod reaches what the manifests call by this host: `redis.mcp`
-    /// and `redis.mcp.svc.cluster.local` in the namespace on the cluster, if `mcp` is declared;
-    /// others unchanged.
+    /// Translates a host name of the manifests for use in a client pod.
+    ///
+    /// If `mcp` is declared, it is replaced in `redis.mcp` and `redis.mcp.svc.cluster.local`. Other
+    /// hosts are returned unchanged.
     pub(super) fn host(&self, host: &str) -> String {
-        let known = self.known();
-        if let Some(host) = known.hosts(Way::Out, host) {
-            return host;
-        }
-        // `redis.other.svc` is a Service of a namespace that was not declared, even if one called
-        // `svc` was.
-        let is_short = |(service, namespace): &(&str, &str)| {
-            !service.is_empty() && (*namespace != "svc" || !service.contains('.'))
-        };
-        let short = host.rsplit_once('.').filter(is_short);
-        let renamed = short.and_then(|(service, namespace)| {
-            Some((service, known.name(Way::Out, NAMESPACE, namespace)?))
-        });
-        renamed.map_or_else(
-            || host.to_owned(),
-            |(service, namespace)| format!("{service}.{namespace}"),
-        )
+        let table = self.table();
+        table
+            .translate_hosts(NameDirection::ToCluster, host)
+            .or_else(|| table.short_host_on_cluster(host))
+            .unwrap_or_else(|| host.to_owned())
     }
 
-    /// Words of the cluster, as an API server's refusal, in which the names of this scenario are
-    /// put back.
-    pub(super) fn words(&self, text: &str) -> String {
-        self.known().words(text).unwrap_or_else(|| text.to_owned())
+    /// Translates a message from the cluster, such as an API error, back to the names in the
+    /// manifests.
+    pub(super) fn words(&self, message: &str) -> String {
+        self.table().translate_message(message).unwrap_or_else(|| message.to_owned())
     }
 
-    /// The metadata of the object that bears this scenario's labels: what lives in no namespace and
-    /// was not declared belongs to others. In a namespace that was lent everything is found by
-    /// them, and so are the claims that a StatefulSet makes and leaves.
-    fn labelled(
+    /// Returns pointers to the `metadata` fields of an object that get the scenario's labels.
+    fn labelled_metadata(
         &self,
-        known: &Known,
+        table: &NameTable,
         key: &ObjectKey,
         namespaced: bool,
         object: &Value,
     ) -> Vec<String> {
-        let whole = "/metadata".to_owned();
-        if self.lent.is_none() || !namespaced {
-            let bears = if key.kind == NAMESPACE {
-                self.lent.is_none()
-            } else {
-                known.name(Way::Out, &key.kind, &key.name).is_some()
-            };
-            return bears.then_some(whole).into_iter().collect();
+        let mut pointers = vec!["/metadata".to_owned()];
+
+        // With `--namespace`, all objects are found by their labels. That includes the claims that
+        // a StatefulSet creates and leaves behind.
+        if namespaced && self.fixed_namespace.is_some() {
+            for index in 0..json::list(object, "/spec/volumeClaimTemplates").len() {
+                pointers.push(format!("/spec/volumeClaimTemplates/{index}/metadata"));
+            }
+            return pointers;
         }
-        let templates = json::list(object, "/spec/volumeClaimTemplates").len();
-        [whole]
-            .into_iter()
-            .chain(
-                (0..templates).map(|index| format!("/spec/volumeClaimTemplates/{index}/metadata")),
-            )
-            .collect()
+
+        let gets_labels = if key.kind == NAMESPACE {
+            self.fixed_namespace.is_none()
+        } else {
+            // An undeclared cluster-scoped object does not belong to the scenario.
+            table.name(NameDirection::ToCluster, &key.kind, &key.name).is_some()
+        };
+        if gets_labels { pointers } else { Vec::new() }
     }
 
-    fn known(&self) -> RwLockReadGuard<'_, Known> {
-        self.known.read().unwrap_or_else(PoisonError::into_inner)
+    /// Removes the scenario's labels from the `metadata` at this pointer, and the `labels` map too
+    /// if they were its only entries.
+    fn remove_labels(&self, object: &mut Value, metadata: &str) {
+        let mut has_removed = false;
+        for (label, _) in self.labels() {
+            has_removed |= pointer::remove(object, &label_pointer(metadata, label)).is_some();
+        }
+
+        let labels = format!("{metadata}/labels");
+        if has_removed && json::map(object, &labels).is_empty() {
+            pointer::remove(object, &labels);
+        }
     }
 
-    fn learn(&self, kind: &str, name: &str, declared: bool) -> String {
-        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
-        let entry = known
-            .0
-            .entry(kind.to_owned())
-            .or_default()
-            .entry(name.to_owned())
-            .or_insert_with(|| {
-                let limit = if kind == NAMESPACE { LABEL_LIMIT } else { NAME_LIMIT };
-                let cluster = match &self.lent {
-                    Some(lent) if kind == NAMESPACE => lent.clone(),
-                    _ if RENAMED.contains(&kind) => renamed(name, &self.suffix, limit),
-                    _ => name.to_owned(),
-                };
-                Entry { is_unique: self.lent.as_ref() != Some(&cluster), cluster, declared: false }
-            });
-        entry.declared |= declared;
-        entry.cluster.clone()
+    fn table(&self) -> RwLockReadGuard<'_, NameTable> {
+        self.table.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a name to the table unless it is there already, and returns its name on the cluster.
+    fn register(&self, kind: &str, name: &str, references: ReferenceHandling) -> String {
+        let mut table = self.table.write().unwrap_or_else(PoisonError::into_inner);
+        let names = table.by_kind.entry(kind.to_owned()).or_default();
+        let entry = names.entry(name.to_owned()).or_insert_with(|| self.new_entry(kind, name));
+        if references == ReferenceHandling::Rewritten {
+            entry.is_declared = true;
+        }
+        entry.cluster_name.clone()
+    }
+
+    fn new_entry(&self, kind: &str, name: &str) -> NameEntry {
+        let max_length = if kind == NAMESPACE { MAX_DNS_LABEL_LENGTH } else { MAX_NAME_LENGTH };
+        let cluster_name = match &self.fixed_namespace {
+            Some(namespace) if kind == NAMESPACE => namespace.clone(),
+            _ if RENAMED_KINDS.contains(&kind) => append_suffix(name, &self.suffix, max_length),
+            _ => name.to_owned(),
+        };
+        let is_unique = self.fixed_namespace.as_ref() != Some(&cluster_name);
+        NameEntry { cluster_name, is_declared: false, is_unique }
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Way {
-    /// From the manifests' names to the cluster's.
-    Out,
-    /// Back.
-    In,
+enum NameDirection {
+    ToCluster,
+    ToManifest,
 }
 
-/// Kinds, their objects' names in the manifests, and what became of these.
+/// The effect that registering a name has on the references to it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReferenceHandling {
+    /// They are rewritten from now on.
+    Rewritten,
+    /// They are treated as before.
+    Unchanged,
+}
+
+/// The namespaces and cluster-scoped objects that the scenario knows.
 #[derive(Debug, Default)]
-struct Known(BTreeMap<String, BTreeMap<String, Entry>>);
+struct NameTable {
+    /// The entries by kind, and then by name in the manifests.
+    by_kind: BTreeMap<String, BTreeMap<String, NameEntry>>,
+}
 
 #[derive(Debug)]
-struct Entry {
-    cluster: String,
-    /// References to it are rewritten.
-    declared: bool,
-    /// It ends in the scenario's suffix, so that in free text it means nothing else, which a user's
-    /// name may: `redis`.
+struct NameEntry {
+    cluster_name: String,
+    /// Whether references to the object are rewritten for the cluster.
+    is_declared: bool,
+    /// Whether the cluster name can be replaced in messages. A name with the scenario's suffix
+    /// cannot mean anything else, but the namespace of `--namespace` may be called `redis`.
     is_unique: bool,
 }
 
-impl Known {
-    fn name(&self, way: Way, kind: &str, name: &str) -> Option<String> {
-        let names = self.0.get(kind)?;
-        match way {
-            Way::Out => {
-                names.get(name).filter(|entry| entry.declared).map(|entry| entry.cluster.clone())
+impl NameTable {
+    /// Translates the name of an object. Returns `None` if the name is unknown, or if it is bound
+    /// for the cluster and not declared.
+    fn name(&self, direction: NameDirection, kind: &str, name: &str) -> Option<String> {
+        let names = self.by_kind.get(kind)?;
+        match direction {
+            NameDirection::ToCluster => {
+                let entry = names.get(name)?;
+                entry.is_declared.then(|| entry.cluster_name.clone())
             }
-            Way::In => {
-                names.iter().find(|(_, entry)| entry.cluster == name).map(|(name, _)| name.clone())
+            NameDirection::ToManifest => {
+                let (manifest_name, _) =
+                    names.iter().find(|(_, entry)| entry.cluster_name == name)?;
+                Some(manifest_name.clone())
             }
         }
     }
 
-    /// A text with the namespace of each `.<namespace>.svc` translated; `None` where that changes
-    /// nothing.
-    fn hosts(&self, way: Way, text: &str) -> Option<String> {
-        let (mut new, mut copied, mut at) = (String::new(), 0, 0);
-        while let Some(offset) = text[at..].find(is_of_label) {
-            let start = at + offset;
-            let end = text.len() - text[start..].trim_start_matches(is_of_label).len();
-            at = end;
-            let Some(rest) =
-                text[end..].strip_prefix(SERVICE).filter(|rest| !rest.starts_with(is_of_label))
-            else {
-                continue;
-            };
-            // A script may keep the domain in a variable, and put the Service before it later.
-            let is_host = text[..start].ends_with('.') || rest.starts_with(".cluster.");
-            let name = self
-                .name(way, NAMESPACE, &text[start..end])
-                .filter(|name| is_host && *name != text[start..end]);
-            let Some(name) = name else { continue };
-            new.push_str(&text[copied..start]);
-            new.push_str(&name);
-            // What follows is read over: in `.mcp.svc.svc` there is one namespace, on the way back
-            // too.
-            (copied, at) = (end, end + SERVICE.len());
+    /// Translates a host of the form `<service>.<namespace>`. Returns `None` if it has another form
+    /// or the namespace is not declared.
+    fn short_host_on_cluster(&self, host: &str) -> Option<String> {
+        let (service, namespace) = host.rsplit_once('.')?;
+        // `redis.other.svc` is a Service in `other`, even if a namespace `svc` is declared.
+        let is_long_form = namespace == "svc" && service.contains('.');
+        if service.is_empty() || is_long_form {
+            return None;
         }
-        new.push_str(&text[copied..]);
-        (copied > 0).then_some(new)
+
+        let namespace = self.name(NameDirection::ToCluster, NAMESPACE, namespace)?;
+        Some(format!("{service}.{namespace}"))
     }
 
-    /// A free text with the names on the cluster put back; as all end in the suffix, none is the
-    /// beginning of another. `None` where it has none.
-    fn words(&self, text: &str) -> Option<String> {
-        let is_unique = self.0.values().flatten().filter(|(_, entry)| entry.is_unique);
-        let all = is_unique.map(|(name, entry)| (entry.cluster.as_str(), name.as_str()));
-        let ours: Vec<(&str, &str)> =
-            all.filter(|(cluster, name)| cluster != name && text.contains(cluster)).collect();
-        let (mut new, mut rest, mut found) = (String::new(), text, false);
-        while let Some(letter) = rest.chars().next() {
-            let begins = !new.ends_with(is_of_label);
-            let whole = |cluster: &str| {
-                rest.strip_prefix(cluster).filter(|after| begins && !after.starts_with(is_of_label))
-            };
-            if let Some((name, after)) =
-                ours.iter().find_map(|(cluster, name)| Some((name, whole(cluster)?)))
+    /// Translates the namespace of each `.<namespace>.svc` in a text. Returns `None` if that
+    /// changes nothing.
+    fn translate_hosts(&self, direction: NameDirection, text: &str) -> Option<String> {
+        let mut translated = String::new();
+        let mut copied_until = 0;
+        let mut position = 0;
+
+        // Each turn looks at the next DNS label, `text[start..end]`.
+        while let Some(offset) = text[position..].find(is_dns_label_char) {
+            let start = position + offset;
+            let end = text.len() - text[start..].trim_start_matches(is_dns_label_char).len();
+            position = end;
+
+            let label = &text[start..end];
+            if is_namespace_of_host(&text[..start], &text[end..])
+                && let Some(namespace) = self.name(direction, NAMESPACE, label)
+                && namespace != label
             {
-                new.push_str(name);
-                (rest, found) = (after, true);
-            } else {
-                new.push(letter);
-                rest = &rest[letter.len_utf8()..];
+                translated.push_str(&text[copied_until..start]);
+                translated.push_str(&namespace);
+                copied_until = end;
+                // Skip the `.svc`, so that `.mcp.svc.svc` has one namespace in both directions.
+                position = end + SERVICE_DOMAIN.len();
             }
         }
-        found.then_some(new)
+
+        translated.push_str(&text[copied_until..]);
+        (copied_until > 0).then_some(translated)
     }
 
-    /// The group or user of a namespace's service accounts: `system:serviceaccounts:mcp`,
-    /// `system:serviceaccount:mcp:default`.
-    fn accounts(&self, way: Way, name: &str) -> Option<String> {
+    /// Replaces the cluster names in a message with the names in the manifests. Returns `None` if
+    /// the message has no such name.
+    fn translate_message(&self, message: &str) -> Option<String> {
+        // All these names end in the suffix, so none is a prefix of another.
+        let mut candidates = Vec::new();
+        for (manifest_name, entry) in self.by_kind.values().flatten() {
+            let is_renamed = entry.cluster_name != *manifest_name;
+            if entry.is_unique && is_renamed && message.contains(&entry.cluster_name) {
+                candidates.push((entry.cluster_name.as_str(), manifest_name.as_str()));
+            }
+        }
+
+        let mut translated = String::new();
+        let mut has_replaced = false;
+        let mut rest = message;
+        while let Some(next_char) = rest.chars().next() {
+            let is_word_start = !translated.ends_with(is_dns_label_char);
+            if is_word_start
+                && let Some((cluster_name, manifest_name)) =
+                    candidates.iter().find(|(cluster_name, _)| starts_with_word(rest, cluster_name))
+            {
+                translated.push_str(manifest_name);
+                rest = &rest[cluster_name.len()..];
+                has_replaced = true;
+            } else {
+                translated.push(next_char);
+                rest = &rest[next_char.len_utf8()..];
+            }
+        }
+        has_replaced.then_some(translated)
+    }
+
+    /// Translates the namespace in the group or user name of service accounts, such as
+    /// `system:serviceaccounts:mcp` or `system:serviceaccount:mcp:default`.
+    fn translate_account(&self, direction: NameDirection, name: &str) -> Option<String> {
         let mut parts: Vec<&str> = name.split(':').collect();
         let ["system", "serviceaccounts" | "serviceaccount", namespace, ..] = parts[..] else {
             return None;
         };
-        let namespace = self.name(way, NAMESPACE, namespace)?;
+        let namespace = self.name(direction, NAMESPACE, namespace)?;
         parts[2] = &namespace;
         Some(parts.join(":"))
     }
 }
 
-/// One object on its way.
+/// Translates the fields of one object that the tables in [`fields`] list.
 struct Translation<'a> {
-    known: &'a Known,
-    way: Way,
-    /// What the manifests call it.
+    table: &'a NameTable,
+    direction: NameDirection,
+    /// The object's key, for the entries of `rewritten`.
     key: &'a ObjectKey,
+    /// See [`Outgoing::rewritten`].
     rewritten: Vec<String>,
 }
 
-impl Translation<'_> {
-    fn whole(&mut self, object: Value) -> Value {
+impl<'a> Translation<'a> {
+    fn new(table: &'a NameTable, direction: NameDirection, key: &'a ObjectKey) -> Self {
+        Self { table, direction, key, rewritten: Vec::new() }
+    }
+
+    fn translate_object(&mut self, object: Value) -> Value {
         let object = Object::made(object, Place::default());
-        let pod = Workload::of(&object).map(|workload| workload.pod_spec());
+        let pod_spec = Workload::of(&object).map(|workload| workload.pod_spec());
         let mut object = object.json;
+
         for (kind, pattern, field) in FIELDS {
             if kind.is_empty() || *kind == self.key.kind {
-                visit(&mut object, pattern, "", &mut |at, value| self.field(*field, at, value));
+                self.translate_matches(&mut object, "", pattern, *field);
             }
         }
-        if let Some(pod) = pod {
-            visit(&mut object, &pod, "", &mut |at, value| {
-                self.field(Field::Within(POD), at, value);
-            });
+        if let Some(pod_spec) = pod_spec {
+            self.translate_matches(&mut object, "", &pod_spec, Field::Within(POD));
         }
         object
     }
 
-    fn field(&mut self, field: Field, at: &str, value: &mut Value) {
-        let (known, way) = (self.known, self.way);
+    /// Translates each field below `value` that matches `pattern`. `path` points to `value`.
+    fn translate_matches(&mut self, value: &mut Value, path: &str, pattern: &str, field: Field) {
+        visit(value, pattern, path, &mut |path, value| self.translate_field(value, path, field));
+    }
+
+    fn translate_field(&mut self, value: &mut Value, path: &str, field: Field) {
+        let table = self.table;
+        let direction = self.direction;
+        let translate_namespace = |name: &str| table.name(direction, NAMESPACE, name);
+
         match field {
-            Field::Within(fields) => {
-                for (pattern, field) in fields {
-                    visit(value, pattern, at, &mut |at, value| self.field(*field, at, value));
+            Field::Within(nested) => {
+                for (pattern, field) in nested {
+                    self.translate_matches(value, path, pattern, *field);
                 }
             }
-            Field::Name(kind) => change(Some(value), |name| known.name(way, kind, name)),
+            Field::Name(kind) => rewrite(Some(value), |name| table.name(direction, kind, name)),
             Field::Reference => {
                 let kind = json::text(value, "/kind").to_owned();
-                change(value.get_mut("name"), |name| known.name(way, &kind, name));
-                change(value.get_mut("namespace"), |name| known.name(way, NAMESPACE, name));
+                rewrite(value.get_mut("name"), |name| table.name(direction, &kind, name));
+                rewrite(value.get_mut("namespace"), translate_namespace);
             }
             Field::Subject => {
-                change(value.get_mut("name"), |name| known.accounts(way, name));
-                change(value.get_mut("namespace"), |name| known.name(way, NAMESPACE, name));
+                rewrite(value.get_mut("name"), |name| table.translate_account(direction, name));
+                rewrite(value.get_mut("namespace"), translate_namespace);
             }
             Field::Expression => {
                 if value["key"] == METADATA_NAME {
-                    visit(value, "/values/*", at, &mut |_, value| {
-                        change(Some(value), |name| known.name(way, NAMESPACE, name));
-                    });
+                    self.translate_matches(value, path, "/values/*", Field::Name(NAMESPACE));
                 }
             }
-            Field::Text | Field::Secret => {
-                if let Some(text) = value.as_str().and_then(|text| known.hosts(way, text)) {
-                    *value = text.into();
-                    if matches!(field, Field::Text) {
-                        self.rewritten.push(format!("{}, {at}", self.key));
-                    }
+            Field::Text => {
+                if let Some(text) = value.as_str()
+                    && let Some(translated) = table.translate_hosts(direction, text)
+                {
+                    *value = translated.into();
+                    self.rewritten.push(format!("{}, {path}", self.key));
                 }
             }
+            Field::Secret => rewrite(Some(value), |text| table.translate_hosts(direction, text)),
             Field::Base64 => {
-                let text = json::bytes(value).and_then(|bytes| String::from_utf8(bytes).ok());
-                if let Some(text) = text.and_then(|text| known.hosts(way, &text)) {
-                    *value = STANDARD.encode(text).into();
+                if let Some(bytes) = json::bytes(value)
+                    && let Ok(text) = String::from_utf8(bytes)
+                    && let Some(translated) = table.translate_hosts(direction, &text)
+                {
+                    *value = STANDARD.encode(translated).into();
                 }
             }
             Field::Words => {
-                if way == Way::In {
-                    change(Some(value), |text| known.words(text));
+                if direction == NameDirection::ToManifest {
+                    rewrite(Some(value), |message| table.translate_message(message));
                 }
             }
         }
     }
 }
 
-fn change(value: Option<&mut Value>, new: impl Fn(&str) -> Option<String>) {
+/// Replaces a string value with its translation, unless `translate` returns `None`.
+fn rewrite(value: Option<&mut Value>, translate: impl Fn(&str) -> Option<String>) {
     if let Some(value) = value
-        && let Some(new) = value.as_str().and_then(new)
+        && let Some(translated) = value.as_str().and_then(translate)
     {
-        *value = new.into();
+        *value = translated.into();
     }
 }
 
-/// Shows each value whose pointer fits the pattern, in which `*` is every entry of a list or map;
-/// `at` is the pointer to the value itself.
-fn visit(value: &mut Value, pattern: &str, at: &str, found: &mut dyn FnMut(&str, &mut Value)) {
-    let Some(pattern) = pattern.strip_prefix('/') else { return found(at, value) };
+/// Calls `on_match` with the pointer and the value of each field below `value` that matches
+/// `pattern`. In the pattern, `*` matches every entry of a list or map. `path` points to `value`.
+fn visit(value: &mut Value, pattern: &str, path: &str, on_match: &mut dyn FnMut(&str, &mut Value)) {
+    let Some(pattern) = pattern.strip_prefix('/') else { return on_match(path, value) };
     let (token, rest) = pattern.split_at(pattern.find('/').unwrap_or(pattern.len()));
+
     match value {
         Value::Object(map) if token == "*" => {
-            map.iter_mut()
-                .for_each(|(key, value)| visit(value, rest, &pointer::join(at, key), found));
+            for (key, child) in map {
+                visit(child, rest, &pointer::join(path, key), on_match);
+            }
         }
         Value::Array(items) if token == "*" => {
-            items
-                .iter_mut()
-                .enumerate()
-                .for_each(|(index, value)| visit(value, rest, &format!("{at}/{index}"), found));
+            for (index, child) in items.iter_mut().enumerate() {
+                visit(child, rest, &format!("{path}/{index}"), on_match);
+            }
         }
         Value::Object(map) => {
-            if let Some(value) = map.get_mut(&pointer::unescape(token)) {
-                visit(value, rest, &format!("{at}/{token}"), found);
+            if let Some(child) = map.get_mut(&pointer::unescape(token)) {
+                visit(child, rest, &format!("{path}/{token}"), on_match);
             }
         }
         Value::Array(_) | Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
 }
 
-/// The name with the suffix, within the limit. What had to be cut has a hash and is as long as the
-/// limit, which nothing else is: so no two names meet.
-fn renamed(name: &str, suffix: &str, limit: usize) -> String {
-    let whole = format!("{name}-{suffix}");
-    if whole.len() < limit {
-        return whole;
+/// Appends the suffix to a name, within `max_length`.
+///
+/// A name that is too long is truncated and gets a hash. Only such names reach `max_length`, so
+/// they cannot collide with the others.
+fn append_suffix(name: &str, suffix: &str, max_length: usize) -> String {
+    let full_name = format!("{name}-{suffix}");
+    if full_name.len() < max_length {
+        return full_name;
     }
-    let room = limit.saturating_sub(suffix.len() + DIGITS + 2);
-    let cut = (0..=room)
-        .rev()
-        .find_map(|end| name.get(..end))
-        .unwrap_or_default()
-        .trim_end_matches(['.', '-']);
+
+    // The result is `<prefix>-<hash>-<suffix>`.
+    let suffix_and_dashes = suffix.len() + 2;
+    let max_prefix_length = max_length.saturating_sub(suffix_and_dashes + MIN_HASH_DIGITS);
+    // `get` fails inside a character, so try shorter prefixes.
+    let prefix = (0..=max_prefix_length).rev().find_map(|end| name.get(..end)).unwrap_or_default();
+    let prefix = prefix.trim_end_matches(['.', '-']);
+
     let hash = Object::made(json!(name), Place::default()).hash();
-    let digits = limit.saturating_sub(cut.len() + suffix.len() + 2).clamp(DIGITS, hash.len());
-    format!("{cut}-{}-{suffix}", &hash[..digits])
+    let free_length = max_length.saturating_sub(prefix.len() + suffix_and_dashes);
+    let digits = free_length.clamp(MIN_HASH_DIGITS, hash.len());
+    format!("{prefix}-{}-{suffix}", &hash[..digits])
 }
 
 fn key(object: &Value) -> ObjectKey {
@@ -512,10 +586,25 @@ fn key(object: &Value) -> ObjectKey {
     }
 }
 
-fn label(metadata: &str, name: &str) -> String {
-    pointer::join(&format!("{metadata}/labels"), name)
+fn label_pointer(metadata: &str, label: &str) -> String {
+    pointer::join(&format!("{metadata}/labels"), label)
 }
 
-fn is_of_label(letter: char) -> bool {
-    letter.is_ascii_alphanumeric() || letter == '-'
+/// Whether the DNS label between `before` and `after` is the namespace in a Service's host name.
+fn is_namespace_of_host(before: &str, after: &str) -> bool {
+    if !starts_with_word(after, SERVICE_DOMAIN) {
+        return false;
+    }
+    // A script may keep `<namespace>.svc.cluster.local` in a variable and add the Service later.
+    let has_cluster_domain = after[SERVICE_DOMAIN.len()..].starts_with(".cluster.");
+    before.ends_with('.') || has_cluster_domain
+}
+
+/// Whether `text` starts with `word`, and a DNS label does not continue after it.
+fn starts_with_word(text: &str, word: &str) -> bool {
+    text.strip_prefix(word).is_some_and(|rest| !rest.starts_with(is_dns_label_char))
+}
+
+fn is_dns_label_char(character: char) -> bool {
+    character.is_ascii_alphanumeric() || character == '-'
 }

@@ -64,7 +64,7 @@ fn sent(names: &Names, object: &Value) -> Outgoing {
 
 /// The manifests' name for a namespace on the cluster.
 fn manifest_namespace(names: &Names, cluster_name: &str) -> Option<String> {
-    names.known().name(Way::In, NAMESPACE, cluster_name)
+    names.table().name(NameDirection::ToManifest, NAMESPACE, cluster_name)
 }
 
 #[test]
@@ -123,7 +123,10 @@ fn a_long_name_is_cut_to_what_a_label_may_have_and_stays_distinct() {
         for name in ["a", "b-"].map(|piece| format!("{}x", &piece.repeat(63)[..length - 1])) {
             let cluster = names.namespace(&name);
             assert!(cluster.len() <= 63 && cluster.ends_with("-121f-7"), "{cluster}");
-            assert!(cluster.chars().all(is_of_label) && !cluster.starts_with('-'), "{cluster}");
+            assert!(
+                cluster.chars().all(is_dns_label_char) && !cluster.starts_with('-'),
+                "{cluster}"
+            );
             assert_eq!(manifest_namespace(&names, &cluster).as_ref(), Some(&name));
             let before = seen.insert(cluster, name.clone());
             assert!(before.is_none_or(|before| before == name));

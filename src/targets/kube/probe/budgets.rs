@@ -1,7 +1,8 @@
-//! Whether disruption budgets keep pods: the eviction of a canary that one keeps is asked for, as a
-//! dry run.
+//! Probes whether the cluster enforces PodDisruptionBudgets.
+//!
+//! The probe protects a canary pod with a budget, and requests its eviction as a dry run.
 
-use super::unclear;
+use super::{ProbeVerdict, unclear};
 use crate::{
     base::wait::Look,
     manifest::json,
@@ -17,7 +18,7 @@ use crate::{
 use serde_json::{Value, json};
 
 impl Cluster {
-    /// Tries it, once a run.
+    /// Returns whether the cluster enforces PodDisruptionBudgets. The probe runs once per run.
     pub(in crate::targets::kube) async fn budgets(&self) -> Tried {
         self.budgets
             .get_or_init(|| async { self.try_budget().await.map_err(unclear) })
@@ -25,38 +26,41 @@ impl Cluster {
             .clone()
     }
 
-    async fn try_budget(&self) -> Result<Result<(), String>, TargetError> {
+    async fn try_budget(&self) -> Result<ProbeVerdict, TargetError> {
         let canary = self.canary("redis-conformance-kept", &[PAUSE]).await?;
         let budget = json!({
-            "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "spec": { "minAvailable": 1, "selector": canary.selector() },
+            "apiVersion": "policy/v1",
+            "kind": "PodDisruptionBudget",
+            "spec": { "minAvailable": 1, "selector": canary.selector() },
         });
-        // Until then the API server refuses every eviction, whatever becomes of the budget.
-        let tried = match canary
-            .under(budget, "the disruption controller to reckon with a budget", is_reckoned)
-            .await
-        {
+
+        // Until the controller has processed the budget, the API server refuses every eviction.
+        let goal = "the disruption controller to reckon with a budget";
+        let verdict = match canary.under(budget, goal, poll_budget_observed).await {
             Ok(()) => judge(canary.would_be_evicted().await),
             Err(error) => Err(error),
         };
+
         canary.end().await;
-        tried
+        verdict
     }
 }
 
-/// Whether the controller has seen the budget and the one healthy pod that it is for.
-fn is_reckoned(budget: &Value) -> Look<()> {
-    let seen = json::number(budget, "/status/observedGeneration")
+/// Checks whether the disruption controller has seen the budget and its one healthy pod.
+fn poll_budget_observed(budget: &Value) -> Look<()> {
+    let is_observed = json::number(budget, "/status/observedGeneration")
         >= json::number(budget, "/metadata/generation");
     let status = &budget["status"];
-    if seen && json::number(status, "/currentHealthy") == Some(1) {
+    if is_observed && json::number(status, "/currentHealthy") == Some(1) {
         Look::Ready(())
     } else {
         Look::NotYet(status.to_string())
     }
 }
 
-fn judge(evicted: kube::Result<()>) -> Result<Result<(), String>, TargetError> {
-    match evicted {
+/// Derives the verdict from the response to the eviction, which the budget must block.
+fn judge(eviction: kube::Result<()>) -> Result<ProbeVerdict, TargetError> {
+    match eviction {
         Ok(()) => Ok(Err("a pod may be evicted that a budget keeps".into())),
         Err(kube::Error::Api(status)) if is_of_a_budget(&status) => Ok(Ok(())),
         Err(error) => Err(broken("asking for the eviction of a pod of ours", error)),
@@ -71,7 +75,7 @@ mod tests {
     fn a_budget_counts_once_its_controller_has_seen_it_and_its_pod() {
         let is_ready = |status: Value| {
             matches!(
-                is_reckoned(&json!({ "metadata": { "generation": 1 }, "status": status })),
+                poll_budget_observed(&json!({ "metadata": { "generation": 1 }, "status": status })),
                 Look::Ready(())
             )
         };

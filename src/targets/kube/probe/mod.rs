@@ -1,4 +1,8 @@
-//! What the cluster can do, found by trying it on pods of ours.
+//! Finds out which Kubernetes features the cluster enforces, by trying them on helper pods.
+//!
+//! An API server accepts a memory limit or a NetworkPolicy even if nothing enforces it. This file
+//! probes memory limits and `runAsUser`; its submodules probe NetworkPolicies and
+//! PodDisruptionBudgets. Each result is cached for the run.
 
 mod budgets;
 mod policies;
@@ -17,39 +21,48 @@ use crate::{
         status::{ContainerState, ContainerStatus},
     },
 };
+use anyhow::anyhow;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// A user that no image of ours has.
-const USER: i64 = 54321;
-const LIMIT: Duration = Duration::from_secs(120);
+/// The `runAsUser` of the probe pod. None of our images has this user.
+const PROBE_USER: i64 = 54321;
+/// How long the probe pod may take to start and exit.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The exit code of a process that was killed with `SIGKILL`.
+const EXIT_KILLED: i32 = 137;
 
-/// Why something is unknown.
+/// `Ok` if the cluster enforces a feature. Otherwise, the error describes what happened instead.
+pub(super) type ProbeVerdict = Result<(), String>;
+
+/// Formats the error of a failed probe with all its causes, so that it can be cached.
 fn unclear(error: TargetError) -> String {
     format!("{:#}", anyhow::Error::from(error))
 }
 
-/// What was tried, as an answer; the inner error says what the cluster lacks.
-pub(super) fn decided(tried: Tried) -> Result<Result<(), String>, TargetError> {
-    tried.map_err(|why| broken("trying what the cluster carries out", anyhow::anyhow!(why)))
+/// Returns the verdict of a cached probe, or an error if the probe itself failed.
+pub(super) fn decided(outcome: Tried) -> Result<ProbeVerdict, TargetError> {
+    outcome.map_err(|reason| broken("trying what the cluster carries out", anyhow!(reason)))
 }
 
-/// What was tried, as a remark on an object that was applied, if there is something to say.
-pub(super) fn remark(tried: Tried) -> Option<String> {
-    match tried {
-        Ok(carried_out) => carried_out
-            .err()
-            .map(|seen| format!("accepted, but this cluster does not enforce it: {seen}")),
-        Err(why) => Some(format!(
-            "accepted, and whether this cluster enforces it could not be found out: {why}"
+/// Returns a remark on an applied object that depends on the probed feature, or `None` if the
+/// cluster enforces the feature.
+pub(super) fn remark(outcome: Tried) -> Option<String> {
+    match outcome {
+        Ok(Ok(())) => None,
+        Ok(Err(observation)) => {
+            Some(format!("accepted, but this cluster does not enforce it: {observation}"))
+        }
+        Err(reason) => Some(format!(
+            "accepted, and whether this cluster enforces it could not be found out: {reason}"
         )),
     }
 }
 
-/// Whether a canary runs; the inner error is why it never will.
+/// Checks whether a canary pod is ready. The inner error says why it never will be.
 fn runs(pod: &Value) -> Look<Result<(), String>> {
-    if let Some(decided) = without_image(pod) {
-        return Look::Ready(Err(format!("the cluster cannot have its image: {decided}")));
+    if let Some(reason) = without_image(pod) {
+        return Look::Ready(Err(format!("the cluster cannot have its image: {reason}")));
     }
     match ContainerStatus::only(pod).state {
         ended @ ContainerState::Terminated(_) => {
@@ -60,78 +73,90 @@ fn runs(pod: &Value) -> Look<Result<(), String>> {
     }
 }
 
-impl Cluster {
-    /// Tries it, at the first call that comes to an end.
-    pub(super) async fn probed(&self) -> Result<Probed, TargetError> {
-        self.probed.get_or_try_init(|| self.probe()).await.cloned()
-    }
-
-    /// Starts a pod of ours on which something is tried, this program in a part that it plays, and
-    /// waits until it runs.
-    async fn canary(&self, name: &str, part: &[&str]) -> Result<OurPod<'_>, TargetError> {
-        let container = json!({
-            "name": "canary", "image": self.given.client_image, "imagePullPolicy": "IfNotPresent", "args": part,
-            "resources": { "requests": { "cpu": "10m", "memory": "32Mi" }, "limits": { "cpu": "500m", "memory": "64Mi" } },
-        });
-        let pod =
-            OurPod::make(self, &self.own_namespace().await?, restricted(name, NOBODY, container))
-                .await?;
-        let running = pod.met(START, &format!("pod {name} to run"), runs).await;
-        match running.and_then(|runs| {
-            runs.map_err(|why| broken(format!("running pod {name}"), anyhow::anyhow!(why)))
-        }) {
-            Ok(()) => Ok(pod),
-            Err(error) => {
-                pod.end().await;
-                Err(error)
-            }
-        }
-    }
-
-    /// A pod with a user and a limit of its own says who it is, and then takes memory until it is
-    /// killed.
-    async fn probe(&self) -> Result<Probed, TargetError> {
-        let container = json!({
-            "name": "probe", "image": self.given.client_image, "imagePullPolicy": "IfNotPresent", "args": [GLUTTON],
-            "resources": { "limits": { "memory": "64Mi", "cpu": "500m" } },
-        });
-        let pod = OurPod::make(
-            self,
-            &self.own_namespace().await?,
-            restricted("redis-conformance-probe", USER, container),
-        )
-        .await?;
-        let ended = pod.met(LIMIT, "the pod that probes the cluster to end", |pod| {
-            match ContainerStatus::only(pod).state {
-                ContainerState::Terminated(exit) => {
-                    Look::Ready((exit.reason.to_owned(), exit.code))
-                }
-                state => Look::NotYet(state.to_string()),
-            }
-        });
-        let ((reason, code), log) = (ended.await?, pod.log().await?);
-        pod.end().await;
-        Ok(judge(&reason, code, &log))
+/// Checks whether a pod's container has exited, and returns the reason and the exit code.
+fn poll_exit(pod: &Value) -> Look<(String, i32)> {
+    match ContainerStatus::only(pod).state {
+        ContainerState::Terminated(exit) => Look::Ready((exit.reason.to_owned(), exit.code)),
+        state => Look::NotYet(state.to_string()),
     }
 }
 
-fn judge(reason: &str, code: i32, log: &str) -> Probed {
-    let user = if log.lines().any(|line| line == format!("uid {USER}")) {
+impl Cluster {
+    /// Returns whether the cluster enforces memory limits and `runAsUser`. If the probe fails or is
+    /// cancelled, the next call tries again.
+    pub(super) async fn probed(&self) -> Result<Probed, TargetError> {
+        self.probed.get_or_try_init(|| self.run_probe_pod()).await.cloned()
+    }
+
+    /// Starts a canary and waits until it is ready. A canary is a helper pod on which a feature is
+    /// tried. It runs this program with the internal subcommand in `arguments`.
+    async fn canary(&self, name: &str, arguments: &[&str]) -> Result<OurPod<'_>, TargetError> {
+        let container = json!({
+            "name": "canary",
+            "image": self.given.client_image,
+            "imagePullPolicy": "IfNotPresent",
+            "args": arguments,
+            "resources": {
+                "requests": { "cpu": "10m", "memory": "32Mi" },
+                "limits": { "cpu": "500m", "memory": "64Mi" },
+            },
+        });
+        let namespace = self.own_namespace().await?;
+        let pod = OurPod::make(self, &namespace, restricted(name, NOBODY, container)).await?;
+
+        let readiness = pod.met(START, &format!("pod {name} to run"), runs).await;
+        let error = match readiness {
+            Ok(Ok(())) => return Ok(pod),
+            Ok(Err(reason)) => broken(format!("running pod {name}"), anyhow!(reason)),
+            Err(error) => error,
+        };
+        pod.end().await;
+        Err(error)
+    }
+
+    /// Runs a pod with `runAsUser` and a memory limit. It prints its user ID, and then allocates
+    /// more memory than the limit allows.
+    async fn run_probe_pod(&self) -> Result<Probed, TargetError> {
+        let container = json!({
+            "name": "probe",
+            "image": self.given.client_image,
+            "imagePullPolicy": "IfNotPresent",
+            "args": [GLUTTON],
+            "resources": { "limits": { "memory": "64Mi", "cpu": "500m" } },
+        });
+        let manifest = restricted("redis-conformance-probe", PROBE_USER, container);
+        let namespace = self.own_namespace().await?;
+        let pod = OurPod::make(self, &namespace, manifest).await?;
+
+        let (exit_reason, exit_code) =
+            pod.met(PROBE_TIMEOUT, "the pod that probes the cluster to end", poll_exit).await?;
+        let log = pod.log().await?;
+        pod.end().await;
+
+        Ok(judge(&exit_reason, exit_code, &log))
+    }
+}
+
+/// Derives both verdicts from the probe pod's exit and log.
+fn judge(exit_reason: &str, exit_code: i32, log: &str) -> Probed {
+    let expected_line = format!("uid {PROBE_USER}");
+    let user = if log.lines().any(|line| line == expected_line) {
+        Ok(())
+    } else {
+        let first_line = log.lines().next().unwrap_or_default();
+        Err(format!("a pod with runAsUser {PROBE_USER} says {first_line:?}"))
+    };
+
+    // The kernel may kill the process without the kubelet seeing why.
+    let memory = if exit_reason == "OOMKilled" || exit_code == EXIT_KILLED {
         Ok(())
     } else {
         Err(format!(
-            "a pod with runAsUser {USER} says {:?}",
-            log.lines().next().unwrap_or_default()
+            "a pod that takes more than its limit of 64Mi ends with {exit_reason:?}, exit code \
+             {exit_code}"
         ))
     };
-    let memory = match reason {
-        "OOMKilled" => Ok(()),
-        // Where the kernel kills and the kubelet does not see why.
-        _ if code == 137 => Ok(()),
-        reason => Err(format!(
-            "a pod that takes more than its limit of 64Mi ends with {reason:?}, exit code {code}"
-        )),
-    };
+
     Probed { memory, user }
 }
 

@@ -1,7 +1,9 @@
-//! Whether network policies are enforced: one canary greets another, until a policy is made that
-//! lets nobody in to it.
+//! Probes whether the cluster enforces NetworkPolicies.
+//!
+//! The probe uses two canary pods. The visitor connects to the greeter in a loop, and logs one line
+//! for each attempt. Once a policy denies all ingress to the greeter, the attempts must fail.
 
-use super::unclear;
+use super::{ProbeVerdict, unclear};
 use crate::{
     base::wait::{Look, Until},
     manifest::json,
@@ -15,21 +17,21 @@ use crate::{
         },
     },
 };
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     net::{IpAddr, SocketAddr},
     time::Duration,
 };
 
-/// A policy has its effect within a second or a few, if it ever has.
-const EFFECT: Duration = Duration::from_secs(20);
-/// So many visits in a row decide: one may fail by chance.
-const STEADY: usize = 3;
-/// Each look reads a log by the API server.
-const EVERY: Duration = Duration::from_millis(500);
+/// How long to wait for a policy to take effect. If it ever does, that takes a few seconds.
+const POLICY_TIMEOUT: Duration = Duration::from_secs(20);
+/// How many attempts in a row must agree, because a single one may fail by chance.
+const AGREEING_ATTEMPTS: usize = 3;
+/// Each poll reads a log through the API server.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 impl Cluster {
-    /// Tries it, once a run.
+    /// Returns whether the cluster enforces NetworkPolicies. The probe runs once per run.
     pub(in crate::targets::kube) async fn policies(&self) -> Tried {
         self.policies
             .get_or_init(|| async { self.try_policy().await.map_err(unclear) })
@@ -37,84 +39,103 @@ impl Cluster {
             .clone()
     }
 
-    async fn try_policy(&self) -> Result<Result<(), String>, TargetError> {
+    async fn try_policy(&self) -> Result<ProbeVerdict, TargetError> {
         let greeter = self.canary("redis-conformance-greeter", &[GREETER]).await?;
-        let tried = self.visit(&greeter).await;
+        let verdict = self.try_policy_on(&greeter).await;
         greeter.end().await;
-        tried
+        verdict
     }
 
-    async fn visit(&self, greeter: &OurPod<'_>) -> Result<Result<(), String>, TargetError> {
+    async fn try_policy_on(&self, greeter: &OurPod<'_>) -> Result<ProbeVerdict, TargetError> {
         let address =
-            greeter.met(START, "a pod of ours to have an address", |pod| {
-                match json::text(pod, "/status/podIP").parse::<IpAddr>() {
-                    Ok(address) => Look::Ready(SocketAddr::new(address, GREETER_PORT).to_string()),
-                    Err(error) => Look::NotYet(error.to_string()),
-                }
-            });
-        let visitor = self.canary("redis-conformance-visitor", &[VISITOR, &address.await?]).await?;
-        let tried = close(greeter, &visitor).await;
+            greeter.met(START, "a pod of ours to have an address", poll_greeter_address).await?;
+
+        let visitor = self.canary("redis-conformance-visitor", &[VISITOR, &address]).await?;
+        let verdict = deny_ingress_and_observe(greeter, &visitor).await;
         visitor.end().await;
-        tried
+        verdict
     }
 }
 
-/// Lets nobody in to the one that greets, and sees whether the other still gets through.
-async fn close(
+fn poll_greeter_address(pod: &Value) -> Look<String> {
+    match json::text(pod, "/status/podIP").parse::<IpAddr>() {
+        Ok(address) => Look::Ready(SocketAddr::new(address, GREETER_PORT).to_string()),
+        Err(error) => Look::NotYet(error.to_string()),
+    }
+}
+
+/// Denies all ingress to the greeter, and checks that the visitor no longer gets through.
+async fn deny_ingress_and_observe(
     greeter: &OurPod<'_>,
     visitor: &OurPod<'_>,
-) -> Result<Result<(), String>, TargetError> {
-    are_greeted(visitor, true, START, "one pod of ours to reach the other").await?;
+) -> Result<ProbeVerdict, TargetError> {
+    Until::within(START)
+        .every(POLL_INTERVAL)
+        .met("one pod of ours to reach the other", || poll_reachability(visitor, true))
+        .await?;
+
     let policy = json!({
-        "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy",
+        "apiVersion": "networking.k8s.io/v1",
+        "kind": "NetworkPolicy",
         "spec": { "podSelector": greeter.selector(), "policyTypes": ["Ingress"] },
     });
     greeter.under(policy, "a policy to be there", |_| Look::Ready(())).await?;
-    match are_greeted(visitor, false, EFFECT, "a policy to keep one pod of ours from the other")
-        .await
-    {
-        Ok(()) => {}
-        Err(TargetError::TimedOut(timed_out))
-            if !timed_out.blind && steady(&visitor.log().await?) == Some(true) =>
-        {
-            let seen = format!(
+
+    let blocked = Until::within(POLICY_TIMEOUT)
+        .every(POLL_INTERVAL)
+        .met("a policy to keep one pod of ours from the other", || {
+            poll_reachability(visitor, false)
+        })
+        .await;
+    if let Err(error) = blocked {
+        // A timeout only proves something if the log was readable and still shows connections.
+        let has_read_log = matches!(&error, TargetError::TimedOut(timeout) if !timeout.blind);
+        if has_read_log && reachability(&visitor.log().await?) == Some(true) {
+            return Ok(Err(format!(
                 "connections get through {} s after a policy was made that forbids them",
-                EFFECT.as_secs()
-            );
-            return Ok(Err(seen));
+                POLICY_TIMEOUT.as_secs()
+            )));
         }
-        Err(error) => return Err(error),
+        return Err(error);
     }
-    // One that has ended greets nobody either.
+
+    // The attempts would also fail if the greeter had exited.
     greeter
         .met(START, "a pod of ours to tell whether it runs", super::runs)
         .await?
-        .map_err(|why| broken("trying a policy", anyhow::anyhow!(why)))?;
+        .map_err(|reason| broken("trying a policy", anyhow::anyhow!(reason)))?;
     Ok(Ok(()))
 }
 
-/// Waits until all visits are greeted, or none is.
-async fn are_greeted(
+/// Checks whether the visitor's latest attempts all succeeded, or all failed if `expect_reachable`
+/// is false.
+async fn poll_reachability(
     visitor: &OurPod<'_>,
-    greeted: bool,
-    limit: Duration,
-    what: &str,
-) -> Result<(), TargetError> {
-    Until::within(limit)
-        .every(EVERY)
-        .met(what, || async {
-            let log = visitor.log().await?;
-            let last = || format!("the last visit was {}", log.lines().last().unwrap_or("none"));
-            Ok(if steady(&log) == Some(greeted) { Look::Ready(()) } else { Look::NotYet(last()) })
-        })
-        .await
+    expect_reachable: bool,
+) -> Result<Look<()>, TargetError> {
+    let log = visitor.log().await?;
+    if reachability(&log) == Some(expect_reachable) {
+        return Ok(Look::Ready(()));
+    }
+
+    let last_attempt = log.lines().last().unwrap_or("none");
+    Ok(Look::NotYet(format!("the last visit was {last_attempt}")))
 }
 
-/// Whether the last visits were greeted; `None` while they differ or are too few.
-fn steady(log: &str) -> Option<bool> {
-    let last: Vec<bool> = log.lines().rev().take(STEADY).map(|line| line == GREETED).collect();
-    let same = last.len() == STEADY && last.iter().all(|greeted| *greeted == last[0]);
-    same.then(|| last[0])
+/// Returns whether the latest attempts in the visitor's log reached the greeter, or `None` if they
+/// disagree or are too few.
+fn reachability(log: &str) -> Option<bool> {
+    let latest: Vec<&str> = log.lines().rev().take(AGREEING_ATTEMPTS).collect();
+    if latest.len() < AGREEING_ATTEMPTS {
+        return None;
+    }
+
+    let successes = latest.iter().filter(|line| **line == GREETED).count();
+    match successes {
+        AGREEING_ATTEMPTS => Some(true),
+        0 => Some(false),
+        _ => None,
+    }
 }
 
 #[cfg(test)]
@@ -131,6 +152,6 @@ mod tests {
         Some(false)
     )]
     fn the_last_visits_show_when_they_agree(#[case] log: &str, #[case] greeted: Option<bool>) {
-        assert_eq!(steady(log), greeted);
+        assert_eq!(reachability(log), greeted);
     }
 }

@@ -1,5 +1,5 @@
-//! A cluster that is there already: it belongs to others, so only namespaces of the run are
-//! touched, or the one that it was lent.
+//! Runs on an existing cluster that is shared with other users. The run only changes its own
+//! namespaces, or the one given with `--namespace`.
 
 use super::rights;
 use crate::targets::{
@@ -12,12 +12,13 @@ use crate::targets::{
 };
 use async_trait::async_trait;
 
-/// A cluster that others use too.
+/// An existing cluster, which the run neither creates nor deletes.
 pub struct Existing(Given);
 
 impl Existing {
-    /// The cluster of a context; the client image must be one that it can pull. With a namespace
-    /// the run keeps to that one and makes none.
+    /// Uses the cluster of a kubeconfig context. That cluster must be able to pull `client_image`.
+    ///
+    /// With a `namespace`, the run stays inside that namespace and creates no others.
     #[must_use]
     pub fn of(access: Access, client_image: String, namespace: Option<String>) -> Self {
         Self(Given { target: "cluster", access, nodes: None, lent: namespace, client_image })
@@ -28,7 +29,8 @@ impl Existing {
 impl Source for Existing {
     async fn get(&self, _journal: &Journal) -> anyhow::Result<Given> {
         let Self(given) = self;
-        rights::check(&given.access.connect().await?, given.lent.as_deref()).await?;
+        let client = given.access.connect().await?;
+        rights::check(&client, given.lent.as_deref()).await?;
         Ok(given.clone())
     }
 

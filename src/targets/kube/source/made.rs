@@ -1,21 +1,19 @@
-//! Clusters that a tool makes for the run: their nodes are containers of this machine's Docker.
+//! Creates and deletes clusters with kind or k3d. Their nodes are containers in this machine's
+//! Docker.
 
-use super::tools::{IMPORT, K3D, KIND, KIND_NODES, MANIFEST, MIRRORED_NODE, Tool, words};
+use super::{
+    image_loading::LoadedImages,
+    tools::{K3D, KIND, KIND_NODES, MIRRORED_NODE, Tool, words},
+};
 use crate::{
     base::{
         host,
         host::{Check, Host, ThisHost, docker::NODE_IMAGE},
         wait::pause,
     },
-    manifest::{ImageRef, compose::BuiltImage},
     targets::{
         FEW_WORKERS,
-        image::{
-            CLIENT_IMAGE, Image, Programs,
-            archive::{Archived, Contents, Digested},
-            build::add_tools,
-            supply::Supplier,
-        },
+        image::{CLIENT_IMAGE, Image, supply::Supplier},
         image_store::{Docker, STANDS_FOR},
         kube::{
             access::Access,
@@ -28,10 +26,7 @@ use crate::{
 };
 use anyhow::Context as _;
 use async_trait::async_trait;
-use futures::future::{join_all, try_join_all};
 use std::{
-    env,
-    fs::File,
     io::{self, Write as _},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -39,16 +34,16 @@ use std::{
 };
 use tokio::task::spawn_blocking;
 
-/// From the time at which Docker has the node image.
-const CREATE: Duration = Duration::from_secs(600);
-/// No limit in practice: a slow link may take hours.
-const PULL: Duration = Duration::from_hours(24 * 7);
-/// An image of hundreds of megabytes goes to every node.
-const LOAD: Duration = Duration::from_secs(600);
-/// Docker removes some containers.
-const DELETE: Duration = Duration::from_secs(120);
+/// How long the creation of a cluster may take once Docker has the node image.
+const CREATE_TIMEOUT: Duration = Duration::from_secs(600);
+/// No limit in practice: a pull over a slow link may take hours.
+const PULL_TIMEOUT: Duration = Duration::from_hours(24 * 7);
+/// How long the tool may take to list its clusters or print a kubeconfig.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(600);
+const DELETE_TIMEOUT: Duration = Duration::from_secs(120);
+const NODE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Who makes the cluster, by its documented command line.
+/// The tool that creates a cluster. It is driven through its documented command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Maker {
     /// <https://kind.sigs.k8s.io/docs/user/quick-start/>
@@ -60,40 +55,38 @@ pub enum Maker {
 impl Maker {
     /// Fails if this machine can neither create such a cluster, nor has one with that name.
     pub(crate) async fn check(self, name: &str) -> anyhow::Result<()> {
-        Made::named(self, name.into(), false, PathBuf::new())?.check().await.map(drop)
+        let cluster = Made::named(self, name.into(), false, PathBuf::new())?;
+        cluster.check_host_and_find().await.map(drop)
     }
 }
 
-/// What is known of the images on the nodes without asking them.
-#[derive(Default)]
-struct Images {
-    /// The run has created the cluster, so no earlier run has left an image.
-    is_new: bool,
-    /// The digest of the layer with this program, once all nodes have it.
-    own_layer: Option<String>,
-}
-
-/// A cluster made for the run, or kept from another.
+/// A kind or k3d cluster that is created for the run, or reused from an earlier run.
 pub struct Made {
-    tool: &'static Tool,
+    pub(super) tool: &'static Tool,
+    /// The executable of `tool`.
     program: Program,
-    docker: Program,
+    pub(super) docker: Program,
     host: Arc<dyn Host>,
-    supplier: Arc<Supplier>,
+    pub(super) supplier: Arc<Supplier>,
     name: String,
-    /// It stays when the run is over.
+    /// Whether the cluster is kept after the run.
     keep: bool,
-    /// Where the files are written that make the cluster and reach it.
+    /// The folder for the tool's configuration file and the kubeconfig.
     folder: PathBuf,
-    cores: usize,
+    pub(super) cores: usize,
     has_few_nodes: bool,
+    /// The nodes that are paused for the rest of the run.
     paused: Mutex<Vec<String>>,
-    images: Mutex<Images>,
+    pub(super) images: Mutex<LoadedImages>,
+    /// The journal entry for the cluster's deletion, if this run has to delete it.
     debt: Mutex<Option<Debt>>,
 }
 
 impl Made {
-    /// The cluster of that name.
+    /// Prepares the use of the cluster with this name, without creating it yet.
+    ///
+    /// With `keep`, a cluster that the run creates is not deleted afterwards. The tool's
+    /// configuration and the kubeconfig are written to `folder`.
     ///
     /// # Errors
     /// The tool or Docker is not installed.
@@ -102,54 +95,51 @@ impl Made {
             Maker::Kind => &KIND,
             Maker::K3d => &K3D,
         };
-        let (program, docker) = (Program::find(tool.name)?, Program::find("docker")?);
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let (host, paused, debt) =
-            (Arc::new(ThisHost::default()), Mutex::default(), Mutex::default());
-        let supplier = Arc::new(Supplier::without_settings());
         Ok(Self {
             tool,
-            program,
-            docker,
-            host,
-            supplier,
+            program: Program::find(tool.name)?,
+            docker: Program::find("docker")?,
+            host: Arc::new(ThisHost::default()),
+            supplier: Arc::new(Supplier::without_settings()),
             name,
             keep,
             folder,
-            cores,
+            cores: std::thread::available_parallelism().map_or(1, usize::from),
             has_few_nodes: false,
-            paused,
+            paused: Mutex::default(),
             images: Mutex::default(),
-            debt,
+            debt: Mutex::default(),
         })
     }
 
-    /// The same with another source of images.
+    /// Sets where images are pulled from.
     pub(crate) fn with_supplier(self, supplier: Arc<Supplier>) -> Self {
         Self { supplier, ..self }
     }
 
-    /// The same with a few workers, if it has to be created.
+    /// Limits a new cluster to [`FEW_WORKERS`] workers, if the tool allows that.
     pub(crate) fn with_few_nodes(self) -> Self {
         Self { has_few_nodes: true, ..self }
     }
 
+    /// Returns the text of the tool's configuration file.
     fn config(&self) -> String {
-        let Tool { config, worker, .. } = self.tool;
-        match worker.filter(|_| self.has_few_nodes) {
-            Some(worker) => config.replacen(
-                worker,
-                "",
-                config.matches(worker).count().saturating_sub(FEW_WORKERS),
-            ),
-            None => (*config).to_owned(),
+        let config = self.tool.config;
+        if self.has_few_nodes
+            && let Some(worker_line) = self.tool.worker
+        {
+            let surplus = config.matches(worker_line).count().saturating_sub(FEW_WORKERS);
+            return config.replacen(worker_line, "", surplus);
         }
+        config.to_owned()
     }
 
-    /// Checks the host, and returns whether the cluster exists.
-    async fn check(&self) -> anyhow::Result<bool> {
+    /// Checks that the host can run the cluster, and create it if necessary. Returns whether the
+    /// cluster exists.
+    async fn check_host_and_find(&self) -> anyhow::Result<bool> {
         self.require(self.tool.needs).await?;
-        let clusters = self.program.run(&words(self.tool.list, &self.name, &[]), LOAD).await?;
+
+        let clusters = self.run_tool(self.tool.list, QUERY_TIMEOUT).await?;
         let exists =
             clusters.lines().any(|line| line.split_whitespace().next() == Some(&self.name));
         if !exists {
@@ -163,14 +153,19 @@ impl Made {
         Ok(spawn_blocking(move || host::require(&*host, checks)).await??)
     }
 
+    /// Runs one of the command lines of [`Tool`] for this cluster, and returns its stdout.
+    async fn run_tool(&self, template: &str, timeout: Duration) -> anyhow::Result<String> {
+        self.program.run(&words(template, &self.name, &[]), timeout).await
+    }
+
     fn kubeconfig(&self) -> PathBuf {
         self.folder.join("kubeconfig")
     }
 
-    /// The image of the nodes; `None` if kind takes its own.
+    /// Returns the image for the nodes, or `None` if kind should use its default.
     async fn node_image(&self) -> anyhow::Result<Option<String>> {
-        if let Some(image) = self.tool.config.lines().find_map(|line| line.strip_prefix("image: "))
-        {
+        let configured = self.tool.config.lines().find_map(|line| line.strip_prefix("image: "));
+        if let Some(image) = configured {
             return Ok(Some(image.to_owned()));
         }
         if let Some(image) = self.host.variable(NODE_IMAGE) {
@@ -180,254 +175,143 @@ impl Made {
             return Ok(None);
         }
 
-        let known = if self.supplier.is_offline() { self.pulled_node_image().await? } else { None };
-        let image = known.unwrap_or_else(|| MIRRORED_NODE.to_owned());
+        let pulled =
+            if self.supplier.is_offline() { self.pulled_node_image().await? } else { None };
+        let image = pulled.unwrap_or_else(|| MIRRORED_NODE.to_owned());
         writeln!(io::stderr(), "the nodes run {image}; to choose another image, set {NODE_IMAGE}")?;
         Ok(Some(image))
     }
 
-    /// The newest node image that kind has pulled before. It has no tag, and a name with its digest
-    /// needs no registry.
+    /// Returns the newest node image that kind has pulled before. It has no tag, and a name with
+    /// its digest needs no registry.
     async fn pulled_node_image(&self) -> anyhow::Result<Option<String>> {
-        let known = self
-            .docker
-            .run(
-                &[
-                    "image",
-                    "ls",
-                    "--digests",
-                    "--format",
-                    "{{.Repository}}@{{.Digest}}",
-                    KIND_NODES,
-                ],
-                TIMEOUT,
-            )
-            .await?;
-        Ok(known.lines().find(|name| name.contains("@sha256:")).map(str::to_owned))
-    }
-
-    /// Runs kind with its own node image. It pulls that first, which does not count against the
-    /// limit.
-    async fn create_after_pull(
-        &self,
-        journal: &Journal,
-        arguments: &[&str],
-    ) -> anyhow::Result<String> {
-        let is_first = self
-            .docker
-            .run(&["image", "ls", "--quiet", KIND_NODES], TIMEOUT)
-            .await?
-            .trim()
-            .is_empty();
-        let timeout = async {
-            let announced = is_first.then(|| self.supplier.announce(KIND_NODES));
-            while self.nodes().await.is_err() {
-                pause(Duration::from_secs(2)).await;
-            }
-            drop(announced);
-            pause(CREATE).await;
-        };
-        tokio::select! {
-            created = self.program.run_with(journal.held()?, arguments, PULL) => created,
-            () = timeout => anyhow::bail!("kind has not created the cluster within {} s", CREATE.as_secs()),
-        }
+        let arguments =
+            ["image", "ls", "--digests", "--format", "{{.Repository}}@{{.Digest}}", KIND_NODES];
+        let images = self.docker.run(&arguments, TIMEOUT).await?;
+        Ok(images.lines().find(|name| name.contains("@sha256:")).map(str::to_owned))
     }
 
     async fn create(&self, journal: &Journal, kubeconfig: &Path) -> anyhow::Result<()> {
-        let image = self.node_image().await?;
-        if let Some(image) = &image
-            && let Err(reason) = self.in_docker(image).await?
+        let node_image = self.node_image().await?;
+        if let Some(image) = &node_image
+            && let Err(reason) = self.pull_if_missing(image).await?
         {
             anyhow::bail!("the image of the nodes, {image}, cannot be pulled: {reason}");
         }
 
         if !self.keep {
-            let debt = journal.owes(Healing::DeleteCluster {
+            let deletion = journal.owes(Healing::DeleteCluster {
                 tool: self.tool.name.into(),
                 name: self.name.clone(),
             })?;
-            *self.debt.lock().unwrap_or_else(PoisonError::into_inner) = Some(debt);
+            *self.pending_deletion() = Some(deletion);
         }
+
         let config = self.folder.join(format!("{}.yaml", self.tool.name));
         tokio::fs::write(&config, self.config())
             .await
             .with_context(|| format!("{}", config.display()))?;
-        let text = |path: &Path| {
-            path.to_str()
-                .map(ToOwned::to_owned)
-                .context("the evidence folder has a name that is no text")
-        };
-        let (config, kubeconfig) = (text(&config)?, text(kubeconfig)?);
-        let mut arguments = words(
-            self.tool.create,
-            &self.name,
-            &[("CONFIG", config.as_str()), ("KUBECONFIG", kubeconfig.as_str())],
-        );
-        let created = if let Some(image) = &image {
+
+        let paths = [("CONFIG", path_text(&config)?), ("KUBECONFIG", path_text(kubeconfig)?)];
+        let mut arguments = words(self.tool.create, &self.name, &paths);
+        let created = if let Some(image) = &node_image {
             arguments.extend(["--image", image]);
-            self.program.run_with(journal.held()?, &arguments, CREATE).await
+            self.program.run_with(journal.held()?, &arguments, CREATE_TIMEOUT).await
         } else {
             self.create_after_pull(journal, &arguments).await
         };
         if let Err(error) = created {
-            // The tool takes back what it had begun, but not always.
-            if let Err(rest) = self.delete().await {
-                return Err(error.context(format!(
-                    "and what is there of it stays ({rest:#}); remove it with: {}",
-                    self.removal()
-                )));
-            }
-            return Err(error.context("no cluster could be made"));
+            return Err(self.clean_up_failed_creation(error).await);
         }
-        self.images().is_new = true;
+
+        self.images().is_new_cluster = true;
+        self.set_up().await
+    }
+
+    /// Runs kind with its default node image. kind pulls that first, which does not count against
+    /// the timeout.
+    async fn create_after_pull(
+        &self,
+        journal: &Journal,
+        arguments: &[&str],
+    ) -> anyhow::Result<String> {
+        let is_first_pull = !self.docker_has_image(KIND_NODES).await?;
+        let timeout = async {
+            // The pull is over when the first node container appears.
+            let pull_progress = is_first_pull.then(|| self.supplier.announce(KIND_NODES));
+            while self.nodes().await.is_err() {
+                pause(NODE_POLL_INTERVAL).await;
+            }
+            drop(pull_progress);
+
+            pause(CREATE_TIMEOUT).await;
+        };
+
+        tokio::select! {
+            created = self.program.run_with(journal.held()?, arguments, PULL_TIMEOUT) => created,
+            () = timeout => anyhow::bail!(
+                "kind has not created the cluster within {} s",
+                CREATE_TIMEOUT.as_secs()
+            ),
+        }
+    }
+
+    /// Deletes the remains of a cluster that could not be created, because the tool does not always
+    /// do that. Returns `error` with the outcome as its context.
+    async fn clean_up_failed_creation(&self, error: anyhow::Error) -> anyhow::Error {
+        match self.delete().await {
+            Ok(()) => error.context("no cluster could be made"),
+            Err(delete_error) => error.context(format!(
+                "and what is there of it stays ({delete_error:#}); remove it with: {}",
+                self.delete_command()
+            )),
+        }
+    }
+
+    /// Runs the Docker commands that finish the setup of a new cluster.
+    async fn set_up(&self) -> anyhow::Result<()> {
         let server = self.tool.server.replace("NAME", &self.name);
-        for line in self.tool.set_up {
-            self.docker.run(&words(line, &self.name, &[("SERVER", &server)]), CREATE).await?;
+        for template in self.tool.set_up {
+            let arguments = words(template, &self.name, &[("SERVER", server.as_str())]);
+            self.docker.run(&arguments, CREATE_TIMEOUT).await?;
         }
         Ok(())
     }
 
-    /// The names of the nodes, stopped ones included, but not the paused ones.
-    async fn nodes(&self) -> anyhow::Result<Vec<String>> {
-        let [label, others] = self.tool.nodes;
-        let cluster = format!("{label}={}", self.name);
-        let names = self
-            .docker
-            .run(
-                &[
-                    "ps",
-                    "--all",
-                    "--format",
-                    "{{.Names}}",
-                    "--filter",
-                    &cluster,
-                    "--filter",
-                    others,
-                ],
-                TIMEOUT,
-            )
-            .await?;
-        let mut nodes: Vec<String> = names
+    /// Returns the names of the nodes, including stopped ones but not paused ones. Fails if there
+    /// are none.
+    pub(super) async fn nodes(&self) -> anyhow::Result<Vec<String>> {
+        let cluster_filter = format!("{}={}", self.tool.cluster_filter, self.name);
+        let mut arguments = vec!["ps", "--all", "--format", "{{.Names}}"];
+        arguments.extend(["--filter", cluster_filter.as_str(), "--filter", self.tool.node_filter]);
+        let containers = self.docker.run(&arguments, TIMEOUT).await?;
+
+        let mut nodes: Vec<String> = containers
             .lines()
             .filter(|name| !name.ends_with("-external-load-balancer"))
             .map(Into::into)
             .collect();
-        nodes.retain(|node| {
-            !self.paused.lock().unwrap_or_else(PoisonError::into_inner).contains(node)
-        });
+        nodes.retain(|node| !self.paused_nodes().contains(node));
+
         anyhow::ensure!(!nodes.is_empty(), "Docker has no node of cluster {}", self.name);
         Ok(nodes)
     }
 
-    fn images(&self) -> MutexGuard<'_, Images> {
-        self.images.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    /// Whether an earlier run has left an image with this id and full name on every node. A node
-    /// that does not answer is taken to lack it.
-    async fn has(&self, name: &str, id: &str) -> bool {
-        if self.images().is_new {
-            return false;
-        }
-        let nodes = self.nodes().await.unwrap_or_default();
-        let filter = format!("name=={name}");
-        let manifests = nodes.iter().map(|node| async {
-            self.docker.run(&["exec", node, "sh", "-c", MANIFEST, "sh", &filter], TIMEOUT).await
-        });
-        let manifests = join_all(manifests).await;
-        !manifests.is_empty()
-            && manifests
-                .iter()
-                .all(|manifest| manifest.as_ref().is_ok_and(|manifest| manifest.contains(id)))
-    }
-
-    /// Brings the image of an archive to every node that lacks it.
-    async fn load(&self, archive: &Path, image: &Archived) -> anyhow::Result<()> {
-        if self.has(&image.name, &image.id).await {
-            return Ok(());
-        }
-        let archive = archive.to_str().context("the archive has a name that is no text")?;
-        self.import(archive).await
-    }
-
-    /// Most stand-ins hold this program. It goes to the nodes once, as a layer of the client image.
-    async fn load_stand_in(&self, image: &str, mut stand_in: Image) -> anyhow::Result<()> {
-        // Probes and scripts expect the shell of a published image.
-        let busybox = Programs::is_published(image).then(|| add_tools(&mut stand_in)).flatten();
-        let folder = tempfile::tempdir()?;
-        let file = folder.path().join("image.tar");
-        let (reference, own, to) = (image.to_owned(), env::current_exe()?, file.clone());
-        let mut contents = spawn_blocking(move || {
-            Contents::of(&stand_in, &reference, busybox.as_deref(), Some(&own), &to)
-        })
-        .await??;
-        let own_layer = contents.shared.as_ref().map(Digested::digest);
-        if self.tool.takes_partial_archives && own_layer == self.images().own_layer {
-            contents.shared = None;
-        }
-        let written = spawn_blocking(move || contents.write()).await??;
-        self.load(&file, &written).await?;
-        if own_layer.is_some() {
-            self.images().own_layer = own_layer;
-        }
-        Ok(())
-    }
-
-    /// Imports one image at a time, on one node per core. More imports stall the API server, and
-    /// with it running scenarios.
-    async fn import(&self, archive: &str) -> anyhow::Result<()> {
-        static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
-        let _turn = TURN.lock().await;
-        for nodes in self.nodes().await?.chunks(self.cores) {
-            try_join_all(nodes.iter().map(|node| self.import_on(node, archive))).await?;
-        }
-        Ok(())
-    }
-
-    /// `kind load` takes twice the processor time. `k3d image import` feeds all nodes from one
-    /// stream, may close it early, and only logs the failure.
-    async fn import_on(&self, node: &str, archive: &str) -> anyhow::Result<String> {
-        let input = File::open(archive).with_context(|| format!("{archive} cannot be read"))?;
-        self.docker.run_with(input.into(), &["exec", "-i", node, "sh", "-c", IMPORT], LOAD).await
-    }
-
-    /// Saves an image of Docker for one platform. With the containerd store, its index also names
-    /// platforms that are not here.
-    async fn save(&self, image: &str, platform: &str, archive: &str) -> anyhow::Result<()> {
-        // Docker before 28 lacks the flag.
-        if let Err(error) = self
-            .docker
-            .run(&["save", "--platform", platform, "--output", archive, image], LOAD)
-            .await
-        {
-            tracing::debug!("the image is saved with all platforms: {error:#}");
-            self.docker.run(&["save", "--output", archive, image], LOAD).await?;
-        }
-        Ok(())
-    }
-
-    /// Sees to it that this machine's Docker has an image, and gives its id. The inner error says
-    /// why it cannot be pulled.
-    async fn in_docker(&self, image: &str) -> anyhow::Result<Result<String, String>> {
-        let inspect = ["image", "inspect", "--format", "{{.ID}}", &BuiltImage::name_of(image)];
-        // After any other error, a pull could replace the user's build.
-        match self.docker.run(&inspect, TIMEOUT).await {
-            Err(error) if Docker::lacks_image(&error.to_string()) => {}
-            id => return id.map(Ok),
-        }
-        match self.supplier.give_to_docker(image).await {
-            Ok(()) => self.docker.run(&inspect, TIMEOUT).await.map(Ok),
-            Err(reason) => Ok(Err(reason)),
-        }
-    }
-
     async fn delete(&self) -> anyhow::Result<()> {
-        self.program.run(&words(self.tool.delete, &self.name, &[]), DELETE).await.map(drop)
+        self.run_tool(self.tool.delete, DELETE_TIMEOUT).await.map(drop)
     }
 
-    /// The command line that removes the cluster.
-    fn removal(&self) -> String {
+    /// Returns the command line with which the user can delete the cluster.
+    fn delete_command(&self) -> String {
         format!("{} {}", self.tool.name, words(self.tool.delete, &self.name, &[]).join(" "))
+    }
+
+    fn paused_nodes(&self) -> MutexGuard<'_, Vec<String>> {
+        self.paused.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn pending_deletion(&self) -> MutexGuard<'_, Option<Debt>> {
+        self.debt.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -435,13 +319,16 @@ impl Made {
 impl Source for Made {
     async fn get(&self, journal: &Journal) -> anyhow::Result<Given> {
         let kubeconfig = self.kubeconfig();
-        if !self.check().await? {
+        let exists = self.check_host_and_find().await?;
+        if !exists {
             self.create(journal, &kubeconfig).await?;
         }
-        let text = self.program.run(&words(self.tool.kubeconfig, &self.name, &[]), LOAD).await?;
+
+        let text = self.run_tool(self.tool.kubeconfig, QUERY_TIMEOUT).await?;
         tokio::fs::write(&kubeconfig, text)
             .await
             .with_context(|| format!("{}", kubeconfig.display()))?;
+
         Ok(Given {
             target: self.tool.name,
             access: Access { kubeconfig, context: format!("{}-{}", self.tool.name, self.name) },
@@ -452,15 +339,13 @@ impl Source for Made {
     }
 
     async fn has_stand_in(&self, image: &str) -> anyhow::Result<bool> {
-        let config = self
-            .docker
-            .run(&["image", "inspect", "--format", "{{json .Config}}", image], TIMEOUT)
-            .await?;
-        let config: serde_json::Value = serde_json::from_str(&config)
+        let inspect = ["image", "inspect", "--format", "{{json .Config}}", image];
+        let output = self.docker.run(&inspect, TIMEOUT).await?;
+        let config: serde_json::Value = serde_json::from_str(&output)
             .with_context(|| format!("Docker's description of {image}"))?;
-        Ok(config["Labels"][STANDS_FOR]
-            .as_str()
-            .is_some_and(|label| Docker::is_stand_in(image, label)))
+
+        let label = config["Labels"][STANDS_FOR].as_str();
+        Ok(label.is_some_and(|label| Docker::is_stand_in(image, label)))
     }
 
     async fn bring(
@@ -470,77 +355,39 @@ impl Source for Made {
     ) -> anyhow::Result<Result<(), String>> {
         // This program runs in a pod only if it was built for Linux.
         if image == CLIENT_IMAGE && !cfg!(target_os = "linux") {
-            let node =
-                format!("{}:{}", crate::targets::image::NODE_IMAGE, crate::base::build::VERSION);
-            if self.docker.run(&["image", "ls", "--quiet", &node], TIMEOUT).await?.trim().is_empty()
-            {
-                crate::targets::image::build::build(&node)
-                    .await
-                    .with_context(|| format!("the image {node} cannot be built"))?;
-            }
-            self.docker.run(&["tag", &node, image], TIMEOUT).await?;
+            self.tag_linux_build(image).await?;
         } else if let Some(stand_in) = stand_in {
             return self.load_stand_in(image, stand_in).await.map(Ok);
         }
-        let name = BuiltImage::name_of(image);
-        let reference = ImageRef::parse(&name);
-        // An archive cannot carry a digest as its name, so the nodes pull it.
-        if reference.digest.is_some() {
-            return Ok(self.supplier.refusal_of_digest(image).map_or(Ok(()), Err));
-        }
-        let id = match self.in_docker(image).await? {
-            Ok(id) => id,
-            Err(reason) => return Ok(Err(reason)),
-        };
-        let platform = self
-            .docker
-            .run(&["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"], TIMEOUT)
-            .await?;
-        // The nodes get one platform, which has an id of its own. A Docker that lacks the flag
-        // saves all.
-        let inspect = [
-            "image",
-            "inspect",
-            "--platform",
-            platform.trim(),
-            "--format",
-            "{{.ID}}",
-            name.as_str(),
-        ];
-        let id = self.docker.run(&inspect, TIMEOUT).await.unwrap_or(id);
-        if !self.has(&reference.full(), id.trim()).await {
-            let folder = tempfile::tempdir()?;
-            let archive = folder.path().join("image.tar").display().to_string();
-            self.save(&name, platform.trim(), &archive).await?;
-            self.import(&archive).await?;
-        }
-        Ok(Ok(()))
+        self.load_from_docker(image).await
     }
 
-    /// A paused container keeps its address, so that the other nodes get their own again when they
-    /// restart.
+    /// A paused container keeps its address, so the other nodes get their old addresses back when
+    /// they restart.
     async fn pause(&self, node: &str) -> anyhow::Result<()> {
         self.docker.run(&["pause", node], TIMEOUT).await?;
-        self.paused.lock().unwrap_or_else(PoisonError::into_inner).push(node.into());
+        self.paused_nodes().push(node.into());
         Ok(())
     }
 
     fn stays(&self) -> bool {
-        self.debt.lock().unwrap_or_else(PoisonError::into_inner).is_none()
+        self.pending_deletion().is_none()
     }
 
     async fn give_back(&self, journal: &Journal) -> anyhow::Result<()> {
-        let debt = self.debt.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(debt) = debt {
+        let deletion = self.pending_deletion().take();
+        if let Some(deletion) = deletion {
             self.delete().await.with_context(|| {
-                format!("the cluster stays; remove it with: {}", self.removal())
+                format!("the cluster stays; remove it with: {}", self.delete_command())
             })?;
-            journal.healed(debt)?;
+            journal.healed(deletion)?;
         }
-        // It holds the key of the cluster's administrator, and evidence gets published. Only
-        // `--keep` and `clean` still need it.
+
+        // The kubeconfig holds the key of the cluster's administrator, and evidence gets published.
+        // Only `--keep` and `clean` still need it.
         let kubeconfig = self.kubeconfig();
-        if !self.keep && journal.is_settled()? && kubeconfig.exists() {
+        let is_still_needed = self.keep || !journal.is_settled()?;
+        if !is_still_needed && kubeconfig.exists() {
             tokio::fs::remove_file(&kubeconfig)
                 .await
                 .with_context(|| format!("{} cannot be removed", kubeconfig.display()))?;
@@ -549,11 +396,18 @@ impl Source for Made {
     }
 }
 
-/// Deletes a cluster that a tool has made.
-pub(in crate::targets::kube) async fn delete(tool: &str, name: &str) -> anyhow::Result<()> {
-    let known = [&KIND, &K3D].into_iter().find(|known| known.name == tool);
-    let known = known.with_context(|| format!("{tool} is not a supported cluster tool"))?;
-    Program::find(tool)?.run(&words(known.delete, name, &[]), DELETE).await.map(drop)
+/// Returns a path in the evidence folder as a command-line argument.
+fn path_text(path: &Path) -> anyhow::Result<&str> {
+    path.to_str().context("the evidence folder has a name that is no text")
+}
+
+/// Deletes the cluster `name` with the tool that created it, `kind` or `k3d`.
+pub(in crate::targets::kube) async fn delete(tool_name: &str, name: &str) -> anyhow::Result<()> {
+    let tool = [&KIND, &K3D]
+        .into_iter()
+        .find(|tool| tool.name == tool_name)
+        .with_context(|| format!("{tool_name} is not a supported cluster tool"))?;
+    Program::find(tool_name)?.run(&words(tool.delete, name, &[]), DELETE_TIMEOUT).await.map(drop)
 }
 
 /// kind is tested through the real program, in `tests/kind`. k3d's node image is not available to
@@ -561,7 +415,7 @@ pub(in crate::targets::kube) async fn delete(tool: &str, name: &str) -> anyhow::
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::host::recorded::Recorded;
+    use crate::{base::host::recorded::Recorded, targets::image::archive::Archived};
     use rstest::rstest;
     use std::fs;
 

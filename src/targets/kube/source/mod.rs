@@ -1,6 +1,7 @@
-//! Where a cluster comes from: made by kind or k3d for the run, or there already.
+//! Provides the cluster for a run: one that kind or k3d creates, or an existing one.
 
 mod existing;
+mod image_loading;
 mod made;
 mod rights;
 mod tools;

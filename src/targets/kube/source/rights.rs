@@ -1,42 +1,61 @@
-//! The rights that a run needs on an existing cluster, and which of them the user lacks.
+//! Checks that the user has the RBAC permissions that a run needs on an existing cluster.
 
 use anyhow::Context as _;
 use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, ResourceRule, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
-    SelfSubjectRulesReview, SelfSubjectRulesReviewSpec,
+    SelfSubjectRulesReview, SelfSubjectRulesReviewSpec, SubjectRulesReviewStatus,
 };
 use kube::{Api, Client, api::PostParams};
 
-/// Everything that a scenario may do with what its manifests hold.
-const ALL: &[&str] = &["get", "list", "watch", "create", "patch", "delete"];
-const SEE: &[&str] = &["get", "list", "watch"];
+/// The verbs that a scenario uses on the objects of its manifests.
+const READ_WRITE: &[&str] = &["get", "list", "watch", "create", "patch", "delete"];
+const READ: &[&str] = &["get", "list", "watch"];
 
-/// A rule: API group, resources, verbs.
-type Rule = (&'static str, &'static [&'static str], &'static [&'static str]);
+/// An RBAC rule that a run needs.
+struct RequiredRule {
+    /// The API group, which is empty for the core group.
+    group: &'static str,
+    resources: &'static [&'static str],
+    verbs: &'static [&'static str],
+}
 
-/// Namespaces are the run's own, which nobody knows beforehand: a ClusterRole gives these rights.
-const OWN_NAMESPACES: &[Rule] =
-    &[("", &["namespaces"], ALL), ("", &["pods"], &["deletecollection"])];
-/// What the run sees of the cluster.
-const CLUSTER: &[Rule] = &[("", &["nodes"], SEE), ("storage.k8s.io", &["storageclasses"], SEE)];
-/// What it does in a namespace.
-const NAMESPACE: &[Rule] = &[
-    ("", &["pods"], ALL),
-    // The library asks by GET, kubectl by POST.
-    ("", &["pods/exec"], &["get", "create"]),
-    ("", &["pods/log"], &["get"]),
-    ("", &["pods/eviction"], &["create"]),
-    ("", &["configmaps", "persistentvolumeclaims", "secrets", "serviceaccounts", "services"], ALL),
-    ("", &["events"], SEE),
-    ("apps", &["daemonsets", "deployments", "replicasets", "statefulsets"], ALL),
-    ("batch", &["cronjobs", "jobs"], ALL),
-    ("discovery.k8s.io", &["endpointslices"], SEE),
-    ("networking.k8s.io", &["ingresses", "networkpolicies"], ALL),
-    ("policy", &["poddisruptionbudgets"], ALL),
-    ("rbac.authorization.k8s.io", &["rolebindings", "roles"], ALL),
+/// The rules for a run that creates its own namespaces. Their names are not known in advance, so a
+/// ClusterRole must grant these.
+const OWN_NAMESPACES: &[RequiredRule] =
+    &[needs("", &["namespaces"], READ_WRITE), needs("", &["pods"], &["deletecollection"])];
+/// The rules for the cluster-scoped objects that every run reads.
+const CLUSTER: &[RequiredRule] =
+    &[needs("", &["nodes"], READ), needs("storage.k8s.io", &["storageclasses"], READ)];
+/// The rules that a run needs in each namespace that it uses.
+const NAMESPACE: &[RequiredRule] = &[
+    needs("", &["pods"], READ_WRITE),
+    // The `kube` crate uses GET, and kubectl uses POST.
+    needs("", &["pods/exec"], &["get", "create"]),
+    needs("", &["pods/log"], &["get"]),
+    needs("", &["pods/eviction"], &["create"]),
+    needs(
+        "",
+        &["configmaps", "persistentvolumeclaims", "secrets", "serviceaccounts", "services"],
+        READ_WRITE,
+    ),
+    needs("", &["events"], READ),
+    needs("apps", &["daemonsets", "deployments", "replicasets", "statefulsets"], READ_WRITE),
+    needs("batch", &["cronjobs", "jobs"], READ_WRITE),
+    needs("discovery.k8s.io", &["endpointslices"], READ),
+    needs("networking.k8s.io", &["ingresses", "networkpolicies"], READ_WRITE),
+    needs("policy", &["poddisruptionbudgets"], READ_WRITE),
+    needs("rbac.authorization.k8s.io", &["rolebindings", "roles"], READ_WRITE),
 ];
 
-/// One right.
+const fn needs(
+    group: &'static str,
+    resources: &'static [&'static str],
+    verbs: &'static [&'static str],
+) -> RequiredRule {
+    RequiredRule { group, resources, verbs }
+}
+
+/// The permission to use one verb on one resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Right {
     group: &'static str,
@@ -55,97 +74,134 @@ impl std::fmt::Display for Right {
     }
 }
 
-fn each(rules: &'static [Rule]) -> impl Iterator<Item = Right> {
-    rules.iter().flat_map(|(group, resources, verbs)| {
-        resources
-            .iter()
-            .flat_map(move |resource| verbs.iter().map(move |verb| Right { group, resource, verb }))
-    })
-}
-
-/// Asks which rights are lacking, in the one namespace that was lent or anywhere: all at once, and
-/// one by one where the cluster does not know all rules of the user.
-///
-/// # Errors
-/// Some are lacking, each is named; or the cluster does not answer.
-pub(super) async fn check(client: &Client, lent: Option<&str>) -> anyhow::Result<()> {
-    let (own, role) = match lent {
-        Some(_) => (&[][..], "docs/namespace-role.yaml"),
-        None => (OWN_NAMESPACES, "docs/cluster-role.yaml"),
-    };
-    let ask = SelfSubjectRulesReview {
-        spec: SelfSubjectRulesReviewSpec { namespace: Some(lent.unwrap_or("default").to_owned()) },
-        ..SelfSubjectRulesReview::default()
-    };
-    let review = Api::<SelfSubjectRulesReview>::all(client.clone())
-        .create(&PostParams::default(), &ask)
-        .await;
-    let status = review
-        .context("the cluster does not tell which rights this user has")?
-        .status
-        .unwrap_or_default();
-    let mut lacking = Vec::new();
-    for (right, namespace) in [(own, None), (CLUSTER, None), (NAMESPACE, lent)]
-        .into_iter()
-        .flat_map(|(rules, namespace)| each(rules).map(move |right| (right, namespace)))
-    {
-        // What is in no namespace may stand among a namespace's rules, which do not give it.
-        let rules_tell = namespace.is_some() == lent.is_some();
-        let has = rules_tell && given(&status.resource_rules, right)
-            || (status.incomplete || !rules_tell) && may(client, right, namespace).await?;
-        if !has {
-            lacking.push(namespace.map_or_else(
-                || format!("  {right}"),
-                |namespace| format!("  {right} in namespace {namespace}"),
-            ));
+/// Expands rules to one right for each resource and verb.
+fn rights_in(rules: &[RequiredRule]) -> Vec<Right> {
+    let mut rights = Vec::new();
+    for rule in rules {
+        for &resource in rule.resources {
+            for &verb in rule.verbs {
+                rights.push(Right { group: rule.group, resource, verb });
+            }
         }
     }
+    rights
+}
+
+/// Checks the user's rights in the namespace of `--namespace`, or else in the whole cluster.
+///
+/// One request lists the user's rules. A right is only requested separately if that list cannot
+/// decide it.
+///
+/// # Errors
+/// The cluster does not answer, or rights are missing. The error lists them.
+pub(super) async fn check(client: &Client, fixed_namespace: Option<&str>) -> anyhow::Result<()> {
+    let review = review_rules(client, fixed_namespace.unwrap_or("default")).await?;
+
+    let mut missing = Vec::new();
+    for (right, namespace) in required_rights(fixed_namespace) {
+        // The rules of `--namespace` may list a cluster-scoped resource, but they do not grant it.
+        let review_applies = namespace == fixed_namespace;
+        if review_applies && grants(&review.resource_rules, right) {
+            continue;
+        }
+        let is_undecided = review.incomplete || !review_applies;
+        if is_undecided && review_access(client, right, namespace).await? {
+            continue;
+        }
+
+        missing.push(match namespace {
+            Some(namespace) => format!("  {right} in namespace {namespace}"),
+            None => format!("  {right}"),
+        });
+    }
+
+    let role_file = match fixed_namespace {
+        Some(_) => "docs/namespace-role.yaml",
+        None => "docs/cluster-role.yaml",
+    };
     anyhow::ensure!(
-        lacking.is_empty(),
-        "this user lacks rights that a run needs; {role} gives all of them:\n{}",
-        lacking.join("\n")
+        missing.is_empty(),
+        "this user lacks rights that a run needs; {role_file} gives all of them:\n{}",
+        missing.join("\n")
     );
     Ok(())
 }
 
-fn given(rules: &[ResourceRule], right: Right) -> bool {
-    let has = |list: &Option<Vec<String>>, wanted: &str| {
-        list.iter().flatten().any(|item| item == "*" || item == wanted)
-    };
-    rules.iter().any(|rule| {
-        let is_for_all = rule.resource_names.as_ref().is_none_or(Vec::is_empty);
-        let verb = rule.verbs.iter().any(|verb| verb == "*" || verb == right.verb);
-        is_for_all
-            && verb
-            && has(&rule.api_groups, right.group)
-            && has(&rule.resources, right.resource)
+/// Returns each right that a run needs, with its namespace. `None` means the whole cluster.
+fn required_rights(fixed_namespace: Option<&str>) -> Vec<(Right, Option<&str>)> {
+    let mut cluster_wide = Vec::new();
+    if fixed_namespace.is_none() {
+        cluster_wide.extend(rights_in(OWN_NAMESPACES));
+    }
+    cluster_wide.extend(rights_in(CLUSTER));
+
+    let mut required = Vec::new();
+    required.extend(cluster_wide.into_iter().map(|right| (right, None)));
+    required.extend(rights_in(NAMESPACE).into_iter().map(|right| (right, fixed_namespace)));
+    required
+}
+
+/// Whether one of the rules grants the right for all objects, and not just for named ones.
+fn grants(rules: &[ResourceRule], right: Right) -> bool {
+    let mut for_all_objects =
+        rules.iter().filter(|rule| rule.resource_names.as_ref().is_none_or(Vec::is_empty));
+    for_all_objects.any(|rule| {
+        covers(&rule.verbs, right.verb)
+            && covers(rule.api_groups.as_deref().unwrap_or_default(), right.group)
+            && covers(rule.resources.as_deref().unwrap_or_default(), right.resource)
     })
 }
 
-async fn may(client: &Client, right: Right, namespace: Option<&str>) -> anyhow::Result<bool> {
+/// Whether a list in a rule contains `wanted` or the wildcard.
+fn covers(list: &[String], wanted: &str) -> bool {
+    list.iter().any(|item| item == "*" || item == wanted)
+}
+
+/// Asks the API server for the rules that apply to the user in a namespace.
+async fn review_rules(
+    client: &Client,
+    namespace: &str,
+) -> anyhow::Result<SubjectRulesReviewStatus> {
+    let request = SelfSubjectRulesReview {
+        spec: SelfSubjectRulesReviewSpec { namespace: Some(namespace.to_owned()) },
+        ..SelfSubjectRulesReview::default()
+    };
+
+    let response = Api::<SelfSubjectRulesReview>::all(client.clone())
+        .create(&PostParams::default(), &request)
+        .await
+        .context("the cluster does not tell which rights this user has")?;
+    Ok(response.status.unwrap_or_default())
+}
+
+/// Asks the API server whether the user has one right, in a namespace or in the whole cluster.
+async fn review_access(
+    client: &Client,
+    right: Right,
+    namespace: Option<&str>,
+) -> anyhow::Result<bool> {
     let (resource, subresource) = right.resource.split_once('/').unwrap_or((right.resource, ""));
     let attributes = ResourceAttributes {
         namespace: namespace.map(ToOwned::to_owned),
         group: Some(right.group.to_owned()),
         resource: Some(resource.to_owned()),
-        subresource: Some(subresource.to_owned()).filter(|name| !name.is_empty()),
+        subresource: if subresource.is_empty() { None } else { Some(subresource.to_owned()) },
         verb: Some(right.verb.to_owned()),
         ..ResourceAttributes::default()
     };
-    let ask = SelfSubjectAccessReview {
+    let request = SelfSubjectAccessReview {
         spec: SelfSubjectAccessReviewSpec {
             resource_attributes: Some(attributes),
             ..SelfSubjectAccessReviewSpec::default()
         },
         ..SelfSubjectAccessReview::default()
     };
-    let review = Api::<SelfSubjectAccessReview>::all(client.clone())
-        .create(&PostParams::default(), &ask)
-        .await;
-    let status = review
-        .with_context(|| format!("the cluster does not tell whether this user may {right}"))?
-        .status;
-    Ok(status.is_some_and(|status| status.allowed))
+
+    let response = Api::<SelfSubjectAccessReview>::all(client.clone())
+        .create(&PostParams::default(), &request)
+        .await
+        .with_context(|| format!("the cluster does not tell whether this user may {right}"))?;
+    Ok(response.status.is_some_and(|status| status.allowed))
 }
 
 #[cfg(test)]
@@ -167,15 +223,15 @@ mod tests {
     #[test]
     fn a_right_is_given_by_name_or_by_star_and_not_for_single_objects() {
         let right = Right { group: "apps", resource: "deployments", verb: "patch" };
-        assert!(given(&[rule(&["apps"], &["deployments"], &["get", "patch"])], right));
-        assert!(given(&[rule(&["*"], &["*"], &["*"])], right));
-        assert!(!given(&[rule(&[""], &["deployments"], &["patch"])], right), "another group");
-        assert!(!given(&[rule(&["apps"], &["deployments"], &["get"])], right), "another verb");
+        assert!(grants(&[rule(&["apps"], &["deployments"], &["get", "patch"])], right));
+        assert!(grants(&[rule(&["*"], &["*"], &["*"])], right));
+        assert!(!grants(&[rule(&[""], &["deployments"], &["patch"])], right), "another group");
+        assert!(!grants(&[rule(&["apps"], &["deployments"], &["get"])], right), "another verb");
         let one = ResourceRule {
             resource_names: Some(vec!["redis".into()]),
             ..rule(&["apps"], &["deployments"], &["*"])
         };
-        assert!(!given(&[one], right), "one object only");
+        assert!(!grants(&[one], right), "one object only");
     }
 
     #[rstest]
@@ -185,16 +241,16 @@ mod tests {
     fn the_roles_that_we_hand_out_give_what_is_needed_and_no_more(
         #[case] text: &str,
         #[case] kind: &str,
-        #[case] needed: &[&'static [Rule]],
+        #[case] needed: &[&'static [RequiredRule]],
     ) {
         let set = ManifestSet::parse(text, "a role").expect("a manifest");
         let role = set.objects.iter().find(|object| object.kind() == kind).expect("a role");
         let rules: Vec<ResourceRule> =
             serde_json::from_value(role.json["rules"].clone()).expect("rules");
-        let needed: Vec<Right> = needed.iter().copied().flat_map(each).collect();
+        let needed: Vec<Right> = needed.iter().copied().flat_map(rights_in).collect();
         let lacking: Vec<String> = needed
             .iter()
-            .filter(|right| !given(&rules, **right))
+            .filter(|right| !grants(&rules, **right))
             .map(ToString::to_string)
             .collect();
         assert!(lacking.is_empty(), "{lacking:?}");

@@ -10,16 +10,21 @@ pub(super) const KIND_NODES: &str = "kindest/node";
 /// The node image that comes from a mirror. kind's own has a digest, which only Docker Hub can
 /// serve to Docker.
 pub(super) const MIRRORED_NODE: &str = "kindest/node:v1.34.3";
-/// Shows what containerd has under a name: the manifest's digest, which is Docker's id of an image
-/// where containerd keeps its images, and what it says, which has the id everywhere else. Run on a
-/// node.
+/// A script for a node that prints the digest and the content of an image's manifest.
+///
+/// The output contains Docker's ID of the image either way: with the containerd store that ID is
+/// the manifest's digest, and otherwise it is part of the content.
 pub(super) const MANIFEST: &str = r#"digest=$(ctr -n k8s.io images ls "$1" | grep -o 'sha256:[0-9a-f]*' | head -n 1); echo "$digest"; ctr -n k8s.io content get "$digest""#;
-/// Reads an archive into a node's containerd, and unpacks it with the snapshotter that kind has
-/// chosen, or else the default one. `--local`, which older versions lack, halves the work.
+/// A script for a node that imports an archive from stdin into containerd.
+///
+/// It unpacks the archive with the snapshotter that kind has chosen, or else the default one.
+/// `--local`, which older versions lack, halves the work.
 pub(super) const IMPORT: &str = r#"snapshotter=$(grep -s -m 1 '^ *snapshotter = ' /etc/containerd/config.toml | cut -d '"' -f 2)
 exec ctr -n k8s.io images import --all-platforms --snapshotter="$snapshotter" $(ctr images import --help | grep -ow -m 1 -e --local) -"#;
-/// Up to kind 0.32, kindnet may take a tenth of a core and 50 MiB. It enforces network policies, so
-/// connections then time out.
+/// A script that removes kindnet's resource limits.
+///
+/// Up to kind 0.32, kindnet is limited to a tenth of a core and 50 MiB. It enforces network
+/// policies, so connections time out when it hits those limits.
 const LIFT_KINDNET_LIMITS: &str = r#"export KUBECONFIG=/etc/kubernetes/admin.conf
 limits=$(kubectl -n kube-system get daemonset/kindnet --ignore-not-found -o 'jsonpath={.spec.template.spec.containers[0].resources.limits}')
 [ -n "$limits" ] || exit 0
@@ -28,34 +33,40 @@ kubectl -n kube-system patch daemonset/kindnet --type=json -p '[
   {"op": "add", "path": "/spec/updateStrategy", "value": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "100%"}}}]'
 kubectl -n kube-system rollout status --timeout=300s daemonset/kindnet"#;
 
-/// A tool and its command lines, in which `NAME` stands for the cluster's name, and other words in
-/// capitals for what they say.
+/// The command lines and settings of kind or k3d.
+///
+/// Upper-case words in the command lines are placeholders, which [`words`] fills in. `NAME` is the
+/// cluster's name.
 pub(super) struct Tool {
-    /// The program's name, which is also the target's.
+    /// The name of the program, and also of the target.
     pub(super) name: &'static str,
-    /// The cluster that a run gets: enough nodes for anti-affinity and the loss of some, a place
-    /// for clients, quick to see that a node is gone.
+    /// The configuration file for a new cluster. The cluster has enough nodes for anti-affinity and
+    /// node failures, has a node for clients, and detects a lost node quickly.
     pub(super) config: &'static str,
-    /// The line of that configuration for each worker, if a run may do with fewer.
+    /// The line of `config` that adds one worker, or `None` if the workers cannot be reduced.
     pub(super) worker: Option<&'static str>,
-    /// The user's kubeconfig and its current context are not ours: the cluster is written into
-    /// none, or into a file of the run.
+    /// Creates a cluster. It must not change the user's kubeconfig or current context, so it writes
+    /// either no kubeconfig or one that belongs to the run.
     pub(super) create: &'static str,
+    /// Lists the clusters, one per line, with the name first.
     pub(super) list: &'static str,
+    /// Prints the cluster's kubeconfig.
     pub(super) kubeconfig: &'static str,
-    /// What the host needs for any cluster of this tool, and for a new one.
+    /// The checks that the host must pass to run a cluster.
     pub(super) needs: &'static [&'static Check],
+    /// The further checks that the host must pass to create a cluster.
     pub(super) needs_to_create: &'static [&'static Check],
-    /// The container of the control plane.
+    /// The name of the control plane's container.
     pub(super) server: &'static str,
-    /// Command lines of Docker that complete a new cluster.
+    /// Docker command lines that finish the setup of a new cluster.
     pub(super) set_up: &'static [&'static str],
-    /// Whether an archive is known to load without a layer that the nodes have.
+    /// Whether an archive is known to load without a layer that the nodes already have.
     pub(super) takes_partial_archives: bool,
     pub(super) delete: &'static str,
-    /// Which containers are a cluster's nodes: the label that has the cluster's name, and what
-    /// distinguishes them from others beside them.
-    pub(super) nodes: [&'static str; 2],
+    /// The `docker ps` filter for a cluster's containers, once `=<cluster name>` is appended.
+    pub(super) cluster_filter: &'static str,
+    /// The `docker ps` filter that tells the nodes from the cluster's other containers.
+    pub(super) node_filter: &'static str,
 }
 
 pub(super) static KIND: Tool = Tool {
@@ -71,7 +82,8 @@ pub(super) static KIND: Tool = Tool {
     set_up: &["exec SERVER sh -ec LIFT_KINDNET_LIMITS"],
     takes_partial_archives: true,
     delete: "delete cluster --name NAME",
-    nodes: ["label=io.x-k8s.kind.cluster", "label=io.x-k8s.kind.role"],
+    cluster_filter: "label=io.x-k8s.kind.cluster",
+    node_filter: "label=io.x-k8s.kind.role",
 };
 
 pub(super) static K3D: Tool = Tool {
@@ -85,7 +97,7 @@ pub(super) static K3D: Tool = Tool {
     needs: &[&DAEMON, &BR_NETFILTER],
     needs_to_create: &[&INOTIFY_LIMITS],
     server: "k3d-NAME-server-0",
-    // k3s has a single CoreDNS. On the control plane no lost node takes it away.
+    // k3s has a single CoreDNS. Move it to the control plane, where no node failure reaches it.
     set_up: &[
         "exec SERVER kubectl -n kube-system wait --for=create --timeout=120s deployment/coredns",
         r#"exec SERVER kubectl -n kube-system patch deployment/coredns -p {"spec":{"template":{"spec":{"nodeSelector":{"node-role.kubernetes.io/control-plane":"true"}}}}}"#,
@@ -93,21 +105,31 @@ pub(super) static K3D: Tool = Tool {
     ],
     takes_partial_archives: false,
     delete: "cluster delete NAME",
-    // Beside them is one that spreads the load.
-    nodes: ["label=k3d.cluster", "name=-(server|agent)-[0-9]+$"],
+    cluster_filter: "label=k3d.cluster",
+    // This leaves out the load balancer.
+    node_filter: "name=-(server|agent)-[0-9]+$",
 };
 
-/// The words of a command line, with what its capitals stand for: the cluster's name, and others.
-pub(super) fn words<'a>(line: &'a str, name: &'a str, others: &[(&str, &'a str)]) -> Vec<&'a str> {
-    let meant =
-        |word: &str| others.iter().find(|(capitals, _)| *capitals == word).map(|(_, meant)| *meant);
-    line.split(' ')
-        .map(|word| match word {
-            "NAME" => name,
+/// Splits a command line into arguments and fills in its placeholders. `values` has the
+/// placeholders other than `NAME` and `LIFT_KINDNET_LIMITS`.
+pub(super) fn words<'a>(
+    template: &'a str,
+    cluster_name: &'a str,
+    values: &[(&str, &'a str)],
+) -> Vec<&'a str> {
+    let mut arguments = Vec::new();
+    for word in template.split(' ') {
+        let argument = match word {
+            "NAME" => cluster_name,
             "LIFT_KINDNET_LIMITS" => LIFT_KINDNET_LIMITS,
-            word => meant(word).unwrap_or(word),
-        })
-        .collect()
+            _ => values
+                .iter()
+                .find(|(placeholder, _)| *placeholder == word)
+                .map_or(word, |(_, value)| *value),
+        };
+        arguments.push(argument);
+    }
+    arguments
 }
 
 #[cfg(test)]

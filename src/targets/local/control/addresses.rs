@@ -1,4 +1,4 @@
-//! ClusterIPs and node ports: given out once each.
+//! Allocates the ClusterIPs and node ports of Services, so that no two Services share one.
 
 use super::{
     admission::invalid,
@@ -8,121 +8,161 @@ use super::{
 use serde_json::{Value, json};
 use std::{collections::BTreeSet, net::Ipv4Addr};
 
-/// The API server's own.
+/// The ClusterIP of the API server.
 pub(super) const KUBERNETES: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
-/// The resolver's.
+/// The ClusterIP of the cluster's DNS server.
 pub(super) const DNS: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
 
-const PORTS: std::ops::RangeInclusive<i64> = 30_000..=32_767;
+const NODE_PORT_RANGE: std::ops::RangeInclusive<i64> = 30_000..=32_767;
+/// The fields of a Service's spec that an ExternalName Service does not have.
+const CLUSTER_IP_FIELDS: [&str; 5] =
+    ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"];
 
-/// In an update, keeps the addresses that the Service had and no longer states, and drops those
-/// that its new type does not have.
+/// Prepares an update of a Service. Keeps the addresses that the `live` Service has and the update
+/// omits, and drops those that the new type of the Service does not have.
 pub(super) fn carry_over(live: &Value, service: &mut Value) {
     if service["spec"]["type"] == "ExternalName" {
-        let dropped =
-            ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "internalTrafficPolicy"];
-        map_mut(&mut service["spec"]).retain(|field, _| !dropped.contains(&field.as_str()));
+        map_mut(&mut service["spec"])
+            .retain(|field, _| !CLUSTER_IP_FIELDS.contains(&field.as_str()));
     } else if text(service, "/spec/clusterIP").is_empty() {
         service["spec"]["clusterIP"] = text(live, "/spec/clusterIP").into();
     }
-    let (had, stated) = (node_ports(live), node_ports(service));
-    let keeps = has_node_ports(service);
-    for port in
-        service.pointer_mut("/spec/ports").and_then(Value::as_array_mut).into_iter().flatten()
-    {
-        let earlier = list(live, "/spec/ports")
-            .iter()
-            .find(|earlier| text(earlier, "/name") == text(port, "/name"))
-            .and_then(node_port);
-        if !keeps && stated.is_subset(&had) {
+    carry_over_node_ports(live, service);
+}
+
+fn carry_over_node_ports(live: &Value, service: &mut Value) {
+    let needs_node_ports = type_has_node_ports(service);
+    let requested = node_ports(service);
+    let requests_no_new_port = requested.is_subset(&node_ports(live));
+    let Some(ports) = service.pointer_mut("/spec/ports").and_then(Value::as_array_mut) else {
+        return;
+    };
+
+    for port in ports {
+        if needs_node_ports {
+            if node_port(port).is_none()
+                && let Some(previous) = node_port_named(live, text(port, "/name"))
+                && !requested.contains(&previous)
+            {
+                port["nodePort"] = previous.into();
+            }
+        } else if requests_no_new_port {
             map_mut(port).shift_remove("nodePort");
-        } else if let Some(earlier) = earlier
-            .filter(|earlier| keeps && node_port(port).is_none() && !stated.contains(earlier))
-        {
-            port["nodePort"] = earlier.into();
         }
     }
 }
 
-fn has_node_ports(service: &Value) -> bool {
-    matches!(text(service, "/spec/type"), "NodePort" | "LoadBalancer")
-}
-
-fn node_port(port: &Value) -> Option<i64> {
-    number(port, "/nodePort").filter(|port| *port != 0)
-}
-
-fn node_ports(service: &Value) -> BTreeSet<i64> {
-    list(service, "/spec/ports").iter().filter_map(node_port).collect()
-}
-
-/// Gives the Service what it lacks: a ClusterIP, node ports.
+/// Checks the ClusterIP and node ports that the Service requests, and allocates those that it
+/// lacks.
 pub(super) fn assign(store: &Store, service: &mut Value) -> Result<(), Refusal> {
     if service["spec"]["type"] == "ExternalName" {
         return Ok(());
     }
-    let mut addresses = BTreeSet::from([KUBERNETES.to_string(), DNS.to_string()]);
-    let mut ports = BTreeSet::new();
+
+    let mut used_ips = BTreeSet::from([KUBERNETES.to_string(), DNS.to_string()]);
+    let mut used_ports = BTreeSet::new();
     for other in store.list("Service", None) {
-        if other["metadata"]["name"] == service["metadata"]["name"]
-            && other["metadata"]["namespace"] == service["metadata"]["namespace"]
-        {
-            continue;
+        let is_same_service = other["metadata"]["name"] == service["metadata"]["name"]
+            && other["metadata"]["namespace"] == service["metadata"]["namespace"];
+        if !is_same_service {
+            used_ips.insert(text(&other, "/spec/clusterIP").to_owned());
+            used_ports.extend(node_ports(&other));
         }
-        addresses.insert(text(&other, "/spec/clusterIP").to_owned());
-        ports.extend(node_ports(&other));
     }
-    let given = text(service, "/spec/clusterIP").to_owned();
-    if given.is_empty() {
-        // In the upper band, as the API server does, so that addresses asked for by hand stay free.
-        let free = (0..=u16::MAX)
-            .map(|low| Ipv4Addr::new(10, 97, low.to_be_bytes()[0], low.to_be_bytes()[1]))
-            .skip(1)
-            .find(|ip| !addresses.contains(&ip.to_string()));
-        service["spec"]["clusterIP"] = free.map(|ip| ip.to_string()).unwrap_or_default().into();
-    } else if given != "None" {
-        let within = given
-            .parse::<Ipv4Addr>()
-            .is_ok_and(|ip| ip.octets()[0] == 10 && (96..112).contains(&ip.octets()[1]));
-        let why = if !within {
-            "failed to allocate IP: the provided IP is not in the valid range. The range of valid \
-             IPs is 10.96.0.0/12"
-        } else if addresses.contains(&given) && service["metadata"]["uid"].is_null() {
-            "failed to allocate IP: provided IP is already allocated"
-        } else {
-            ""
-        };
-        if !why.is_empty() {
-            return Err(invalid(
-                service,
-                "/spec/clusterIPs",
-                format!("Invalid value: [{given:?}]: {why}"),
-            ));
-        }
+
+    assign_cluster_ip(service, &used_ips)?;
+    check_requested_node_ports(service, &used_ports)?;
+    assign_node_ports(service, used_ports);
+    Ok(())
+}
+
+fn assign_cluster_ip(service: &mut Value, used_ips: &BTreeSet<String>) -> Result<(), Refusal> {
+    let requested = text(service, "/spec/clusterIP");
+    if requested.is_empty() {
+        service["spec"]["clusterIP"] = free_cluster_ip(used_ips).unwrap_or_default().into();
+    } else if requested != "None" {
+        check_requested_ip(service, requested, used_ips)?;
     }
     service["spec"]["clusterIPs"] = json!([service["spec"]["clusterIP"]]);
+    Ok(())
+}
+
+/// Picks from the upper band of the range, as the API server does. The lower band stays free for
+/// addresses that manifests request.
+fn free_cluster_ip(used_ips: &BTreeSet<String>) -> Option<String> {
+    (1..=u16::MAX)
+        .map(u16::to_be_bytes)
+        .map(|[third, fourth]| Ipv4Addr::new(10, 97, third, fourth).to_string())
+        .find(|ip| !used_ips.contains(ip))
+}
+
+fn check_requested_ip(
+    service: &Value,
+    requested: &str,
+    used_ips: &BTreeSet<String>,
+) -> Result<(), Refusal> {
+    let is_new_service = service["metadata"]["uid"].is_null();
+    let reason = if !requested.parse().is_ok_and(is_in_service_range) {
+        "failed to allocate IP: the provided IP is not in the valid range. The range of valid IPs \
+         is 10.96.0.0/12"
+    } else if is_new_service && used_ips.contains(requested) {
+        "failed to allocate IP: provided IP is already allocated"
+    } else {
+        return Ok(());
+    };
+    Err(invalid(service, "/spec/clusterIPs", format!("Invalid value: [{requested:?}]: {reason}")))
+}
+
+/// Whether the address is in 10.96.0.0/12.
+fn is_in_service_range(ip: Ipv4Addr) -> bool {
+    matches!(ip.octets(), [10, 96..=111, _, _])
+}
+
+fn check_requested_node_ports(service: &Value, used_ports: &BTreeSet<i64>) -> Result<(), Refusal> {
     for (index, port) in list(service, "/spec/ports").iter().enumerate() {
-        if let Some(taken) = node_port(port).filter(|wanted| ports.contains(wanted)) {
-            let at = format!("/spec/ports/{index}/nodePort");
-            return Err(invalid(
-                service,
-                &at,
-                format!("Invalid value: {taken}: provided port is already allocated"),
-            ));
-        }
-    }
-    ports.extend(node_ports(service));
-    if has_node_ports(service) && service["spec"]["allocateLoadBalancerNodePorts"] != false {
-        for port in service["spec"]["ports"].as_array_mut().into_iter().flatten() {
-            if node_port(port).is_none()
-                && let Some(free) = PORTS.into_iter().find(|port| !ports.contains(port))
-            {
-                ports.insert(free);
-                port["nodePort"] = free.into();
-            }
+        if let Some(requested) = node_port(port)
+            && used_ports.contains(&requested)
+        {
+            let pointer = format!("/spec/ports/{index}/nodePort");
+            let reason = format!("Invalid value: {requested}: provided port is already allocated");
+            return Err(invalid(service, &pointer, reason));
         }
     }
     Ok(())
+}
+
+fn assign_node_ports(service: &mut Value, mut used_ports: BTreeSet<i64>) {
+    if !type_has_node_ports(service) || service["spec"]["allocateLoadBalancerNodePorts"] == false {
+        return;
+    }
+
+    used_ports.extend(node_ports(service));
+    let Some(ports) = service["spec"]["ports"].as_array_mut() else { return };
+    for port in ports {
+        if node_port(port).is_none()
+            && let Some(free) = NODE_PORT_RANGE.into_iter().find(|port| !used_ports.contains(port))
+        {
+            used_ports.insert(free);
+            port["nodePort"] = free.into();
+        }
+    }
+}
+
+fn type_has_node_ports(service: &Value) -> bool {
+    matches!(text(service, "/spec/type"), "NodePort" | "LoadBalancer")
+}
+
+/// Returns the `nodePort` of an entry of `ports`. Zero counts as unset.
+fn node_port(port: &Value) -> Option<i64> {
+    number(port, "/nodePort").filter(|port| *port != 0)
+}
+
+fn node_port_named(service: &Value, name: &str) -> Option<i64> {
+    list(service, "/spec/ports").iter().find(|port| text(port, "/name") == name).and_then(node_port)
+}
+
+fn node_ports(service: &Value) -> BTreeSet<i64> {
+    list(service, "/spec/ports").iter().filter_map(node_port).collect()
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The API server's creations and updates: merge, defaults, admission. `differential` compares them
-//! with the real server's.
+//! Creates and updates objects as the API server does: merges them, fills in defaults and runs
+//! admission. The tests in `differential` compare the results with a real API server's.
 
 use super::{
     addresses, admission,
@@ -8,47 +8,70 @@ use super::{
     merge, pods,
     store::{Refusal, Store},
 };
-use crate::manifest::{defaults, kinds::is_cluster_scoped};
+use crate::manifest::{ObjectKey, defaults, kinds::is_cluster_scoped};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
-/// Server-side apply of one object. `toleration` is how long pods bear an unreachable node.
+/// The fields of `metadata` that an update cannot change.
+const READ_ONLY_METADATA: [&str; 7] = [
+    "uid",
+    "creationTimestamp",
+    "resourceVersion",
+    "generation",
+    "deletionTimestamp",
+    "name",
+    "namespace",
+];
+
+/// Creates or updates one object by server-side apply. `toleration` is how long pods tolerate an
+/// unreachable node.
 pub(super) fn put(
     store: &Store,
-    given: &Value,
+    manifest: &Value,
     toleration: Duration,
 ) -> Result<Arc<Value>, Refusal> {
-    let mut given = given.clone();
-    drop_nulls(&mut given);
-    let is_namespaced = !is_cluster_scoped(text(&given, "/kind"));
-    if let Some(metadata) = given["metadata"].as_object_mut() {
+    let mut manifest = manifest.clone();
+    drop_nulls(&mut manifest);
+
+    let is_namespaced = !is_cluster_scoped(text(&manifest, "/kind"));
+    if let Some(metadata) = manifest["metadata"].as_object_mut() {
         if !is_namespaced {
             metadata.shift_remove("namespace");
         } else if !metadata.contains_key("namespace") {
             metadata.insert("namespace".into(), "default".into());
         }
     }
-    let key = json::key(&given);
+    let key = json::key(&manifest);
     if is_namespaced {
-        let Some(namespace) = store.get(&key_of("Namespace", "", &key.namespace)) else {
-            return Err(Refusal::Forbidden(format!("namespaces {:?} not found", key.namespace)));
-        };
-        if json::has(&namespace, "/metadata/deletionTimestamp") && store.get(&key).is_none() {
-            let words = format!(
-                "unable to create new content in namespace {} because it is being terminated",
-                key.namespace
-            );
-            return Err(admission::forbidden(&given, words));
-        }
+        check_namespace(store, &key, &manifest)?;
     }
-    let put = match store.get(&key) {
+
+    let stored = match store.get(&key) {
         Some(live) => {
-            change(store, &live, merge::apply(&live, &store.applied(&key), &given), toleration)
+            let merged = merge::apply(&live, &store.applied(&key), &manifest);
+            change(store, &live, merged, toleration)?
         }
-        None => create(store, given.clone(), toleration),
-    }?;
-    store.set_applied(key, given);
-    Ok(put)
+        None => create(store, manifest.clone(), toleration)?,
+    };
+    store.set_applied(key, manifest);
+    Ok(stored)
+}
+
+/// Refuses an object whose namespace is missing, and a new object in a terminating namespace.
+fn check_namespace(store: &Store, key: &ObjectKey, manifest: &Value) -> Result<(), Refusal> {
+    let Some(namespace) = store.get(&key_of("Namespace", "", &key.namespace)) else {
+        return Err(Refusal::Forbidden(format!("namespaces {:?} not found", key.namespace)));
+    };
+
+    let is_terminating = json::has(&namespace, "/metadata/deletionTimestamp");
+    if is_terminating && store.get(key).is_none() {
+        let message = format!(
+            "unable to create new content in namespace {} because it is being terminated",
+            key.namespace
+        );
+        return Err(admission::forbidden(manifest, message));
+    }
+    Ok(())
 }
 
 fn create(store: &Store, mut object: Value, toleration: Duration) -> Result<Arc<Value>, Refusal> {
@@ -58,6 +81,7 @@ fn create(store: &Store, mut object: Value, toleration: Duration) -> Result<Arc<
         "PersistentVolumeClaim" => return admit_claim(store, object),
         _ => {}
     }
+
     defaults::fill(&mut object);
     admission::check_new(&object)?;
     if object["kind"] == "Service" {
@@ -67,73 +91,80 @@ fn create(store: &Store, mut object: Value, toleration: Duration) -> Result<Arc<
     store.create(object)
 }
 
-/// Makes a namespace with what is in every one.
+/// Creates a namespace with the ServiceAccount and the ConfigMap that every namespace has.
 pub(super) fn add_namespace(store: &Store, mut namespace: Value) -> Result<Arc<Value>, Refusal> {
     defaults::fill(&mut namespace);
     let name = text(&namespace, "/metadata/name").to_owned();
     let created = store.create(namespace)?;
-    for object in [
-        json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": { "namespace": name, "name": "default" } }),
-        json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "namespace": name, "name": "kube-root-ca.crt" }, "data": { "ca.crt": "" } }),
-    ] {
-        store.create(object)?;
-    }
+
+    store.create(json!({
+        "apiVersion": "v1",
+        "kind": "ServiceAccount",
+        "metadata": { "namespace": name, "name": "default" }
+    }))?;
+    store.create(json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": { "namespace": name, "name": "kube-root-ca.crt" },
+        "data": { "ca.crt": "" }
+    }))?;
     Ok(created)
 }
 
-/// Replaces a live object by its changed form, if that may be.
+/// Replaces the `live` object with `updated`, if admission allows the change.
 pub(super) fn change(
     store: &Store,
     live: &Value,
-    mut changed: Value,
+    mut updated: Value,
     toleration: Duration,
 ) -> Result<Arc<Value>, Refusal> {
     let key = json::key(live);
-    for field in [
-        "uid",
-        "creationTimestamp",
-        "resourceVersion",
-        "generation",
-        "deletionTimestamp",
-        "name",
-        "namespace",
-    ] {
-        changed["metadata"][field] = live["metadata"][field].clone();
+    for field in READ_ONLY_METADATA {
+        updated["metadata"][field] = live["metadata"][field].clone();
     }
-    if let Some(metadata) = changed["metadata"].as_object_mut() {
+    if let Some(metadata) = updated["metadata"].as_object_mut() {
         metadata.retain(|_, value| !value.is_null());
     }
-    defaults::fill(&mut changed);
+
+    defaults::fill(&mut updated);
     match key.kind.as_str() {
-        "Service" => addresses::carry_over(live, &mut changed),
-        "Pod" => pods::tolerate_lost_nodes(&mut changed, toleration),
+        "Service" => addresses::carry_over(live, &mut updated),
+        "Pod" => pods::tolerate_lost_nodes(&mut updated, toleration),
         _ => {}
     }
-    admission::check_new(&changed)?;
-    admission::check_change(live, &changed, store)?;
-    if key.kind == "PersistentVolumeClaim" && changed["spec"] != live["spec"] {
-        admission::limit_range::check(store, &changed)?;
+
+    admission::check_new(&updated)?;
+    admission::check_change(live, &updated, store)?;
+    if key.kind == "PersistentVolumeClaim" && updated["spec"] != live["spec"] {
+        admission::limit_range::check(store, &updated)?;
     }
     if key.kind == "Service" {
-        addresses::assign(store, &mut changed)?;
+        addresses::assign(store, &mut updated)?;
     }
     if key.kind != "Pod" {
-        admission::quota::check(store, &changed)?;
+        admission::quota::check(store, &updated)?;
     }
+
     store
-        .update_uid(&key, &live["metadata"]["uid"], |object| *object = changed)
+        .update_uid(&key, &live["metadata"]["uid"], |object| *object = updated)
         .ok_or(Refusal::NotFound(key))
 }
 
-/// A field without a value is a field that is not there; only what may be empty (`emptyDir:`) is
-/// filled in later.
+/// Removes all null fields, because null means the same as absent. A field that may be empty, such
+/// as `emptyDir:`, is filled in again later.
 fn drop_nulls(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.retain(|_, value| !value.is_null());
-            fields.values_mut().for_each(drop_nulls);
+            for field in fields.values_mut() {
+                drop_nulls(field);
+            }
         }
-        Value::Array(entries) => entries.iter_mut().for_each(drop_nulls),
+        Value::Array(entries) => {
+            for entry in entries {
+                drop_nulls(entry);
+            }
+        }
         _ => {}
     }
 }

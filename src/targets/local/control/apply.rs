@@ -1,5 +1,8 @@
-//! What happens to objects on their way in: refused by name, kept with a remark, or sent to the API
-//! server.
+//! Applies manifests to the local cluster.
+//!
+//! All objects are checked first. An object that needs an unsupported feature is refused, and
+//! anything that is only ignored is recorded as an assumption. The objects are then adapted to this
+//! machine and sent to the API server.
 
 use super::{
     api, autoscaler,
@@ -23,214 +26,294 @@ use crate::{
     },
 };
 use serde_json::Value;
+use std::collections::BTreeSet;
 
-/// The most pods of one workload. Each is a process of this machine.
+/// The maximum number of pods of one workload. Each pod is a process on this machine.
 const MAX_PODS: u64 = 200;
 
-/// Applies all objects or, where one of them cannot be carried out here, none.
+/// Applies all objects. If one of them is not supported here, applies none.
 pub(super) fn apply(cluster: &Cluster, objects: &[Object]) -> Result<Applied, TargetError> {
-    let mut applied = Applied::default();
-    let refused = |object: &Object, refusal: Refusal| TargetError::Refused {
-        key: json::key(&object.json),
-        place: if let Refusal::Invalid(refusal) = &refusal {
-            object.place_of(&refusal.pointer)
-        } else {
-            object.place.clone()
-        },
-        reason: refusal.to_string(),
-    };
     for object in objects {
         cluster.programs().require_settings_of(&object.json);
     }
     let programs = cluster.programs().clone();
+
+    let mut applied = Applied::default();
     for object in objects {
-        if let Some(misfit) = object.misfits().into_iter().next() {
-            return Err(refused(object, Refusal::Invalid(misfit)));
+        if let Some(invalid_field) = object.misfits().into_iter().next() {
+            return Err(refusal_error(object, &Refusal::Invalid(invalid_field)));
         }
-        judge(cluster, objects, object, &mut applied)?;
+        check_support(cluster, objects, object, &mut applied)?;
     }
-    // Namespaces first, then their limits: everything else may be in any order, as on a cluster.
-    let mut known: Vec<&Object> =
-        objects.iter().filter(|object| kinds::of(&object.json).is_some()).collect();
-    known.sort_by_key(|object| {
-        (object.kind() != "Namespace", !matches!(object.kind(), "LimitRange" | "ResourceQuota"))
-    });
-    for object in known {
-        let mut outgoing = object.json.clone();
-        applied.assumed.extend(programs.replace_commands(object, &mut outgoing));
-        if let Some(record) =
-            programs.leave_out_settings(|| images(cluster, objects), &mut outgoing)
-        {
-            applied.announce(record);
-        }
-        applied.assumed.extend(programs.uncover_image_files(object, &mut outgoing));
-        autoscaler::keep_within_limits(objects, &mut outgoing, MAX_PODS);
-        applied.remove_missing_exporters(object, &mut outgoing);
-        applied.assumed.extend(life::give(object, &mut outgoing));
+
+    for object in known_in_apply_order(objects) {
+        let outgoing = adapt_to_this_machine(cluster, &programs, objects, object, &mut applied);
         api::put(&cluster.store, &outgoing, cluster.options.toleration)
-            .map_err(|refusal| refused(object, refusal))?;
+            .map_err(|refusal| refusal_error(object, &refusal))?;
     }
+
     applied.assumed.extend(objects.iter().find_map(life::assumed_host));
-    applied
-        .assumed
-        .extend(objects.iter().filter_map(|object| life::assumed_owner(&cluster.store, object)));
+    for object in objects {
+        applied.assumed.extend(life::assumed_owner(&cluster.store, object));
+    }
+
     applied.without_program.sort();
     applied.without_program.dedup();
-    let mut seen = std::collections::BTreeSet::new();
+    let mut seen = BTreeSet::new();
     applied.remarks.retain(|remark| seen.insert(remark.clone()));
     Ok(applied)
 }
 
-/// The images of the main containers, in these objects and in those that were applied before.
-fn images(cluster: &Cluster, objects: &[Object]) -> Vec<String> {
-    let live = cluster.store.all();
-    let all = objects.iter().map(|object| &object.json).chain(live.iter().map(|object| &**object));
-    let pods = all.filter_map(|object| object.pointer(fields::pod_spec(text(object, "/kind"))?));
-    pods.flat_map(|pod| list(pod, "/containers"))
+/// Adds the location in the manifest to a refusal of the API server.
+fn refusal_error(object: &Object, refusal: &Refusal) -> TargetError {
+    let place = match refusal {
+        Refusal::Invalid(invalid_field) => object.place_of(&invalid_field.pointer),
+        _ => object.place.clone(),
+    };
+    TargetError::Refused { key: json::key(&object.json), place, reason: refusal.to_string() }
+}
+
+/// Returns the objects of known kinds: namespaces first, then their limits, then the rest. As on a
+/// cluster, the order of the rest does not matter.
+fn known_in_apply_order(objects: &[Object]) -> Vec<&Object> {
+    let mut known: Vec<&Object> =
+        objects.iter().filter(|object| kinds::of(&object.json).is_some()).collect();
+    known.sort_by_key(|object| match object.kind() {
+        "Namespace" => 0,
+        "LimitRange" | "ResourceQuota" => 1,
+        _ => 2,
+    });
+    known
+}
+
+/// Returns the JSON to send to the API server, and records the assumptions behind its changes.
+fn adapt_to_this_machine(
+    cluster: &Cluster,
+    programs: &Programs,
+    objects: &[Object],
+    object: &Object,
+    applied: &mut Applied,
+) -> Value {
+    let mut outgoing = object.json.clone();
+
+    applied.assumed.extend(programs.replace_commands(object, &mut outgoing));
+    let images = || main_container_images(cluster, objects);
+    if let Some(assumption) = programs.leave_out_settings(images, &mut outgoing) {
+        applied.announce(assumption);
+    }
+    applied.assumed.extend(programs.uncover_image_files(object, &mut outgoing));
+
+    autoscaler::keep_within_limits(objects, &mut outgoing, MAX_PODS);
+    applied.remove_missing_exporters(object, &mut outgoing);
+    applied.assumed.extend(life::give(object, &mut outgoing));
+    outgoing
+}
+
+/// Returns the images of the main containers, in `objects` and in the objects applied earlier.
+fn main_container_images(cluster: &Cluster, objects: &[Object]) -> Vec<String> {
+    let stored = cluster.store.all();
+    let new_objects = objects.iter().map(|object| &object.json);
+    let live_objects = stored.iter().map(|object| &**object);
+
+    new_objects
+        .chain(live_objects)
+        .filter_map(|object| object.pointer(fields::pod_spec(text(object, "/kind"))?))
+        .flat_map(|pod_spec| list(pod_spec, "/containers"))
         .map(|container| text(container, "/image").to_owned())
         .collect()
 }
 
-/// Whether this target can carry the object out, and what it says to it.
-fn judge(
+/// Fails if this target cannot run the object. Records a remark if the object has no effect here.
+fn check_support(
     cluster: &Cluster,
-    all: &[Object],
+    objects: &[Object],
     object: &Object,
     applied: &mut Applied,
 ) -> Result<(), Unsupported> {
-    let (kind, version) = (object.kind(), object.api_version());
-    let refuse =
-        |reason: &str| Err(fields::unsupported(&object.key().to_string(), reason, &object.place));
+    let kind = object.kind();
+    let version = object.api_version();
+    let unsupported =
+        |reason: String| fields::unsupported(&object.key().to_string(), reason, &object.place);
+
     let remark = match kinds::of(&object.json) {
-        Some(Handling::Served) => return workload(cluster, all, object, applied),
-        Some(Handling::Kept(why)) => why.to_owned(),
-        Some(Handling::Judged) => match autoscaler::scaled_redis(cluster, all, object) {
-            Some(redis) => {
-                return refuse(&format!(
+        Some(Handling::Served) => return check_workload(cluster, objects, object, applied),
+        Some(Handling::Kept(remark)) => remark.to_owned(),
+        Some(Handling::Judged) => {
+            if let Some(redis) = autoscaler::scaled_redis(cluster, objects, object) {
+                return Err(unsupported(format!(
                     "nothing is scaled by load here, and it targets {redis}; test a copy without \
                      it"
-                ));
+                )));
             }
-            None => "nothing is scaled by load here; its workload keeps the written number of \
-                     pods, within its limits"
-                .to_owned(),
-        },
+            "nothing is scaled by load here; its workload keeps the written number of pods, \
+             within its limits"
+                .to_owned()
+        }
         None if is_built_in(version) => {
-            return refuse(&format!("objects of kind {kind} ({version}) are not supported here"));
+            let reason = format!("objects of kind {kind} ({version}) are not supported here");
+            return Err(unsupported(reason));
         }
         None => format!("{version} is not known here, so that it is left out"),
     };
-    applied.announce(Assumption::harmless(
-        Kind::Ignored,
-        object.subject(),
-        format!("{} at {}: {remark}", object.key(), object.place),
-    ));
+
+    let message = format!("{} at {}: {remark}", object.key(), object.place);
+    applied.announce(Assumption::harmless(Kind::Ignored, object.subject(), message));
     Ok(())
 }
 
-fn workload(
+/// Checks the pods of a workload. An object without a pod spec passes.
+fn check_workload(
     cluster: &Cluster,
-    all: &[Object],
+    objects: &[Object],
     object: &Object,
     applied: &mut Applied,
 ) -> Result<(), Unsupported> {
     let Some(pointer) = fields::pod_spec(text(&object.json, "/kind")) else { return Ok(()) };
     let Some(spec) = object.json.pointer(pointer) else { return Ok(()) };
     let programs = cluster.programs().clone();
-    let runs = |container: &Value| {
+    let will_run = |container: &Value| {
         !tuning::is_left_out(spec, container) && programs.image(text(container, "/image")).is_ok()
     };
-    let mut records = fields::classify(object, &runs)?;
-    records.extend(tuning::records(object, pointer));
-    if list(spec, "/containers")
-        .iter()
-        .any(|container| mentions_redis(&ImageRef::parse(text(container, "/image")).repository))
-    {
-        applied.assumed.extend(records);
+
+    let mut assumptions = fields::classify(object, &will_run)?;
+    assumptions.extend(tuning::records(object, pointer));
+    if list(spec, "/containers").iter().any(has_redis_image) {
+        applied.assumed.extend(assumptions);
     } else {
-        applied.assumed.extend(records.into_iter().map(Assumption::in_application));
+        applied.assumed.extend(assumptions.into_iter().map(Assumption::in_application));
     }
-    if let Some(pods) = object.json["spec"]["replicas"].as_u64().filter(|pods| *pods > MAX_PODS) {
-        let reason = format!("{} asks for {pods} pods and the limit is {MAX_PODS}", object.key());
-        return Err(fields::unsupported("replicas", &reason, &object.place_of("/spec/replicas")));
+
+    check_replica_count(object)?;
+    for container in list(spec, "/containers").iter().chain(list(spec, "/initContainers")) {
+        if !tuning::is_left_out(spec, container) {
+            resolve_image(&programs, object, container, applied)?;
+        }
     }
-    for container in
-        ["/containers", "/initContainers"].into_iter().flat_map(|field| list(spec, field))
+
+    note_ignored_requests(spec, &will_run, applied);
+    check_users(objects, object, spec, &will_run, applied)?;
+    note_polled_memory_limits(spec, &will_run, applied);
+    Ok(())
+}
+
+fn has_redis_image(container: &Value) -> bool {
+    mentions_redis(&ImageRef::parse(text(container, "/image")).repository)
+}
+
+fn check_replica_count(workload: &Object) -> Result<(), Unsupported> {
+    if let Some(pods) = workload.json["spec"]["replicas"].as_u64()
+        && pods > MAX_PODS
     {
-        if tuning::is_left_out(spec, container) {
-            continue;
-        }
-        let image = text(container, "/image");
-        match programs.image(image) {
-            Ok(found) => {
-                programs.record(image).into_iter().for_each(|record| applied.announce(record));
-                if let Some(unpacked) = &found.unpacked {
-                    applied.remarks.push(format!("{image} is {}", unpacked.origin()));
-                    applied.pulled.insert(image.to_owned());
-                } else {
-                    applied.stand_ins.insert(image.to_owned());
-                }
-                applied.fixtures.extend(
-                    found.fixture.map(|program| Fixture {
-                        owner: object.key(),
-                        program: program.to_owned(),
-                    }),
-                );
-            }
-            // Without Redis there is nothing to prove.
-            Err(missing) if Programs::is_redis(image) => return Err(missing),
-            Err(missing) => {
-                let container = text(container, "/name").to_owned();
-                let has_own_remedy =
-                    Programs::is_published(image) || BuiltImage::of(image).is_some();
-                let reason = programs
-                    .fetched(image)
-                    .and_then(Result::err)
-                    .or(has_own_remedy.then_some(missing.reason));
-                applied.without_program.push(WithoutProgram {
-                    owner: object.key(),
-                    container,
-                    image: image.to_owned(),
-                    reason,
-                });
-            }
-        }
+        let reason = format!("{} asks for {pods} pods and the limit is {MAX_PODS}", workload.key());
+        return Err(fields::unsupported("replicas", reason, &workload.place_of("/spec/replicas")));
     }
-    let asks = |container: &Value| {
-        json::has(container, "/resources/requests") || json::has(container, "/resources/limits")
+    Ok(())
+}
+
+/// Records whether a container runs its real image, a stand-in or nothing. Fails if there is no
+/// program for an image of Redis.
+fn resolve_image(
+    programs: &Programs,
+    workload: &Object,
+    container: &Value,
+    applied: &mut Applied,
+) -> Result<(), Unsupported> {
+    let image = text(container, "/image");
+    let resolved = match programs.image(image) {
+        Ok(resolved) => resolved,
+        // Without Redis there is nothing to prove.
+        Err(missing) if Programs::is_redis(image) => return Err(missing),
+        Err(missing) => {
+            applied.without_program.push(WithoutProgram {
+                owner: workload.key(),
+                container: text(container, "/name").to_owned(),
+                image: image.to_owned(),
+                reason: explain_missing_image(programs, image, missing.reason),
+            });
+            return Ok(());
+        }
     };
-    if list(spec, "/containers").iter().any(|container| asks(container) && runs(container)) {
-        let text = "Requests of CPU and memory are not counted: each node here takes any number \
-                    of pods, and CPU is not limited.";
-        applied.announce(Assumption::harmless(Kind::Ignored, "requests", text));
+
+    if let Some(assumption) = programs.record(image) {
+        applied.announce(assumption);
     }
-    let facts = runtime::facts();
-    if let Err(reason) = &facts.run_as_user
-        && list(spec, "/containers").iter().any(runs)
-    {
-        let text = format!(
+    if let Some(unpacked) = &resolved.unpacked {
+        applied.remarks.push(format!("{image} is {}", unpacked.origin()));
+        applied.pulled.insert(image.to_owned());
+    } else {
+        applied.stand_ins.insert(image.to_owned());
+    }
+    if let Some(program) = resolved.fixture {
+        applied.fixtures.push(Fixture { owner: workload.key(), program: program.to_owned() });
+    }
+    Ok(())
+}
+
+/// Returns the error of a failed pull, or else `reason` if it has a remedy for this very image.
+fn explain_missing_image(programs: &Programs, image: &str, reason: String) -> Option<String> {
+    if let Some(Err(pull_error)) = programs.fetched(image) {
+        return Some(pull_error);
+    }
+    let has_own_remedy = Programs::is_published(image) || BuiltImage::of(image).is_some();
+    has_own_remedy.then_some(reason)
+}
+
+fn note_ignored_requests(spec: &Value, will_run: &dyn Fn(&Value) -> bool, applied: &mut Applied) {
+    let containers = list(spec, "/containers");
+    if containers.iter().any(|container| sets_resources(container) && will_run(container)) {
+        let message = "Requests of CPU and memory are not counted: each node here takes any \
+                       number of pods, and CPU is not limited.";
+        applied.announce(Assumption::harmless(Kind::Ignored, "requests", message));
+    }
+}
+
+fn sets_resources(container: &Value) -> bool {
+    json::has(container, "/resources/requests") || json::has(container, "/resources/limits")
+}
+
+/// On a machine that has only one user for pods, notes that limit and refuses a workload that asks
+/// for another user.
+fn check_users(
+    objects: &[Object],
+    workload: &Object,
+    spec: &Value,
+    will_run: &dyn Fn(&Value) -> bool,
+    applied: &mut Applied,
+) -> Result<(), Unsupported> {
+    let Err(reason) = &runtime::facts().run_as_user else { return Ok(()) };
+
+    if list(spec, "/containers").iter().any(will_run) {
+        let message = format!(
             "All containers run as the one user that there is here, the official Redis image's \
              too: {reason}"
         );
-        applied.announce(Assumption::harmless(Kind::Ignored, "users", text));
+        applied.announce(Assumption::harmless(Kind::Ignored, "users", message));
     }
-    if let Err(reason) = &facts.run_as_user
-        && let Some(field) = users::asked_for(object, all, &runs)
-    {
-        return Err(Unsupported {
+
+    match users::asked_for(workload, objects, will_run) {
+        Some(request) => Err(Unsupported {
             capability: Capability::RunAsUser,
-            reason: format!("{} asks for {field}; {reason}", json::key(&object.json)),
-        });
+            reason: format!("{} asks for {request}; {reason}", json::key(&workload.json)),
+        }),
+        None => Ok(()),
     }
+}
+
+/// Notes that memory limits are polled, if the kernel cannot enforce them on this machine.
+fn note_polled_memory_limits(
+    spec: &Value,
+    will_run: &dyn Fn(&Value) -> bool,
+    applied: &mut Applied,
+) {
+    if runtime::facts().memory_limit.is_ok() {
+        return;
+    }
+
     let mut containers = list(spec, "/initContainers").iter().chain(list(spec, "/containers"));
-    if facts.memory_limit.is_err()
-        && containers
-            .any(|container| json::has(container, "/resources/limits/memory") && runs(container))
-    {
-        applied.announce(
-            Assumption::harmless(Kind::Ignored, "memory limit", POLLED_LIMITS)
-                .about(Topic::Capacity),
-        );
+    let has_memory_limit = containers
+        .any(|container| json::has(container, "/resources/limits/memory") && will_run(container));
+    if has_memory_limit {
+        let assumption = Assumption::harmless(Kind::Ignored, "memory limit", POLLED_LIMITS);
+        applied.announce(assumption.about(Topic::Capacity));
     }
-    Ok(())
 }

@@ -1,5 +1,5 @@
-//! What a HorizontalPodAutoscaler does here. Nothing measures load, so it only keeps its workload
-//! within its limits.
+//! Imitates a HorizontalPodAutoscaler. Nothing measures load here, so an autoscaler only keeps the
+//! replicas of its workload between its minimum and maximum.
 
 use super::{
     cluster::Cluster,
@@ -11,46 +11,54 @@ use crate::{
 };
 use serde_json::Value;
 
-/// The Redis that the autoscaler targets, among these objects and those that were applied before.
-/// More pods would change its verdict.
+/// Returns the Redis workload that the autoscaler targets, among `objects` and the objects applied
+/// earlier. More pods of that workload would change its verdict.
 pub(super) fn scaled_redis(
     cluster: &Cluster,
     objects: &[Object],
     autoscaler: &Object,
 ) -> Option<ObjectKey> {
-    let live = cluster.store.all();
-    let all = objects.iter().map(|object| &object.json).chain(live.iter().map(|object| &**object));
-    let mut scaled = all.filter(|workload| scales(autoscaler, workload));
-    scaled
-        .find(|workload| list(workload, "/spec/template/spec/containers").iter().any(runs_redis))
+    let stored = cluster.store.all();
+    let new_objects = objects.iter().map(|object| &object.json);
+    let live_objects = stored.iter().map(|object| &**object);
+
+    new_objects
+        .chain(live_objects)
+        .find(|workload| is_autoscaler_of(autoscaler, workload) && runs_redis(workload))
         .map(json::key)
 }
 
-/// Gives a workload at least `minReplicas` and at most `maxReplicas` of its autoscaler. One without
-/// pods stays off, as on a cluster.
-pub(super) fn keep_within_limits(objects: &[Object], workload: &mut Value, most_pods: u64) {
-    let Some(autoscaler) = objects.iter().find(|object| scales(object, workload)) else { return };
-    let written = workload["spec"]["replicas"].as_u64().unwrap_or(1);
-    let least = autoscaler.json["spec"]["minReplicas"].as_u64().unwrap_or(1);
-    let most = autoscaler.json["spec"]["maxReplicas"].as_u64().unwrap_or(u64::MAX);
+/// Gives a workload at least `minReplicas` and at most `maxReplicas` of its autoscaler, but never
+/// more than `max_pods`. A workload with zero replicas stays off, as on a cluster.
+pub(super) fn keep_within_limits(objects: &[Object], workload: &mut Value, max_pods: u64) {
+    let Some(autoscaler) = objects.iter().find(|object| is_autoscaler_of(object, workload)) else {
+        return;
+    };
+    let replicas = workload["spec"]["replicas"].as_u64().unwrap_or(1);
+    let min_replicas = autoscaler.json["spec"]["minReplicas"].as_u64().unwrap_or(1);
+    let max_replicas = autoscaler.json["spec"]["maxReplicas"].as_u64().unwrap_or(u64::MAX);
 
-    let wanted = written.min(most).max(least).min(most_pods);
-    if written != 0 && wanted != written {
-        workload["spec"]["replicas"] = wanted.into();
+    let desired = replicas.min(max_replicas).max(min_replicas).min(max_pods);
+    if replicas != 0 && desired != replicas {
+        workload["spec"]["replicas"] = desired.into();
     }
 }
 
-fn scales(autoscaler: &Object, workload: &Value) -> bool {
-    let target = &autoscaler.json["spec"]["scaleTargetRef"];
+fn is_autoscaler_of(object: &Object, workload: &Value) -> bool {
+    let target = &object.json["spec"]["scaleTargetRef"];
     let is_target =
         target["kind"] == workload["kind"] && target["name"] == workload["metadata"]["name"];
     is_target
-        && autoscaler.kind() == "HorizontalPodAutoscaler"
-        && autoscaler.namespace() == text(workload, "/metadata/namespace")
+        && object.kind() == "HorizontalPodAutoscaler"
+        && object.namespace() == text(workload, "/metadata/namespace")
 }
 
-fn runs_redis(container: &Value) -> bool {
-    let start = format!("{}{}", container["command"], container["args"]);
+fn runs_redis(workload: &Value) -> bool {
+    list(workload, "/spec/template/spec/containers").iter().any(is_redis_container)
+}
+
+fn is_redis_container(container: &Value) -> bool {
+    let command_line = format!("{}{}", container["command"], container["args"]);
     ImageRef::parse(text(container, "/image")).family().is_some()
-        || mentions_redis_with(&start, "-server")
+        || mentions_redis_with(&command_line, "-server")
 }

@@ -1,28 +1,28 @@
-//! The wall clock as fields of API objects have it.
+//! Writes and reads the timestamps of API objects, such as `2006-01-02T15:04:05Z`.
 
 use crate::base::time;
 use serde_json::Value;
 use std::time::{Duration, SystemTime};
 
-/// Now, as `2006-01-02T15:04:05Z`.
+/// Returns the timestamp of the current time.
 pub(super) fn now() -> Value {
     at(SystemTime::now())
 }
 
-/// `wait` from now, as [`now`].
-pub(super) fn later(wait: Duration) -> Value {
-    at(SystemTime::now() + wait)
+/// Returns the timestamp of the time `delay` from now.
+pub(super) fn later(delay: Duration) -> Value {
+    at(SystemTime::now() + delay)
 }
 
-/// An instant of the wall clock, as [`now`].
+/// Returns the timestamp of `instant`.
 pub(super) fn at(instant: SystemTime) -> Value {
     Value::String(time::in_seconds(instant))
 }
 
-/// How long ago a time of the API server was; zero for what lies ahead or cannot be read.
-pub(super) fn since(written: &Value) -> Duration {
-    let then = written.as_str().and_then(time::read);
-    then.and_then(|then| SystemTime::now().duration_since(then).ok()).unwrap_or_default()
+/// Returns the time since a timestamp. Zero if it is in the future or cannot be parsed.
+pub(super) fn since(timestamp: &Value) -> Duration {
+    let Some(then) = timestamp.as_str().and_then(time::read) else { return Duration::ZERO };
+    SystemTime::now().duration_since(then).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! One cluster: its objects, its network and its nodes.
+//! The state of one local cluster, shared by its API server, controllers and kubelets: the objects,
+//! the network and the nodes.
 
 use super::{
     addresses, api, json,
@@ -8,7 +9,7 @@ use super::{
     node::{Nodes, OBSERVER},
     options::LocalOptions,
     policies,
-    store::Store,
+    store::{Refusal, Store},
 };
 use crate::{
     manifest::{ObjectKey, defaults},
@@ -23,66 +24,47 @@ use futures::future::join_all;
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, atomic::AtomicBool},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::AtomicBool},
 };
 use tokio::{sync, sync::RwLock};
 
-/// One cluster.
 pub(super) struct Cluster {
     pub(super) store: Store,
     pub(super) options: LocalOptions,
-    /// Those of the options, fitted to all that was applied.
+    /// The programs of `options`, adjusted to the settings that the applied objects need.
     programs: Mutex<Programs>,
     pub(super) nodes: Nodes,
     pub(super) network: Arc<Network>,
-    /// Held for writing while many objects come in at once: controllers then see all or none of
-    /// them.
+    /// Locked for writing while several objects are applied, so that controllers see all of them or
+    /// none.
     pub(super) gate: RwLock<()>,
-    /// The links that are cut; held while the network learns of a change.
+    /// The network links that are cut. Stays locked while the network is updated.
     pub(super) cuts: sync::Mutex<Cuts>,
-    /// New volumes are in memory, where they can be resized.
+    /// Whether new volumes are created in memory, where they can be resized.
     pub(super) resizable_volumes: AtomicBool,
+    /// The waits that kubelets may shorten.
     pub(super) skip: Mutex<Skip>,
     /// See [`crate::targets::Target::skipped_until`].
     pub(super) skipped_until: Mutex<BTreeMap<ObjectKey, std::time::Instant>>,
-    /// The orders that no kubelet has carried out to their end.
+    /// The orders to stop, start or recreate a container that no kubelet has completed yet.
     pub(super) orders: sync::watch::Sender<BTreeMap<ContainerRef, Order>>,
     pub(super) removals: Removals,
-    /// The first failure of a kubelet to carry out an order. The scenario then proves nothing.
+    /// The first error of a kubelet in executing an order. The scenario then proves nothing.
     pub(super) failed_order: OnceLock<String>,
-    /// What the network drops by policies; held while it learns of a change.
+    /// The NetworkPolicy rules in force. Stays locked while the network is updated.
     isolations: sync::Mutex<Vec<Isolation>>,
 }
 
 impl Cluster {
-    pub(super) fn programs(&self) -> MutexGuard<'_, Programs> {
-        self.programs.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-    }
-
-    pub(super) fn skips_waits(&self) -> Skip {
-        *self.skip.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-    }
-
-    /// Pulls the images of a pod side by side, each by its policy, where this run has registries.
-    pub(super) async fn fetch_images(&self, pod: &Value) {
-        let containers =
-            ["/initContainers", "/containers"].into_iter().flat_map(|field| json::list(pod, field));
-        let pulls: Vec<_> = containers
-            .map(|container| {
-                self.options.programs.fetch(text(container, "/image"), pull_policy(container))
-            })
-            .collect();
-        join_all(pulls).await;
-    }
-
-    /// An empty cluster with its nodes, namespaces and classes.
+    /// Creates a cluster that has only its nodes, storage classes and built-in objects.
     pub(super) async fn new(options: LocalOptions) -> Result<Arc<Self>, TargetError> {
         let network = Network::new(&options.name).await?;
-        let names: Vec<String> =
+        let node_names: Vec<String> =
             (1..=options.nodes).map(|number| format!("node-{number}")).collect();
+
         let cluster = Self {
             store: Store::new(),
-            nodes: Nodes::new(names.iter().cloned().chain([OBSERVER.to_owned()])),
+            nodes: Nodes::new(node_names.iter().cloned().chain([OBSERVER.to_owned()])),
             network,
             gate: RwLock::default(),
             cuts: sync::Mutex::default(),
@@ -96,73 +78,143 @@ impl Cluster {
             programs: Mutex::new(options.programs.clone()),
             options,
         };
+
         cluster
-            .furnish(&names)
+            .create_initial_objects(&node_names)
             .map_err(|refusal| TargetError::broken("furnishing the cluster", refusal))?;
         Ok(Arc::new(cluster))
     }
 
-    fn furnish(&self, nodes: &[String]) -> Result<(), super::store::Refusal> {
-        for namespace in ["default", "kube-system", "kube-public", "kube-node-lease"] {
-            api::add_namespace(
-                &self.store,
-                json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": namespace } }),
-            )?;
+    fn create_initial_objects(&self, node_names: &[String]) -> Result<(), Refusal> {
+        for name in ["default", "kube-system", "kube-public", "kube-node-lease"] {
+            let namespace =
+                json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
+            api::add_namespace(&self.store, namespace)?;
         }
-        for name in nodes {
-            self.store.create(node(name))?;
+
+        for name in node_names {
+            self.store.create(node_object(name))?;
         }
+
         for class in &self.options.classes {
             let mut class = class.clone();
             defaults::fill(&mut class);
             self.store.create(class)?;
         }
-        for (namespace, name, address, port, protocol) in [
-            ("default", "kubernetes", addresses::KUBERNETES, 443, "TCP"),
-            ("kube-system", "kube-dns", addresses::DNS, 53, "UDP"),
-        ] {
-            let mut service = json!({
-                "apiVersion": "v1", "kind": "Service", "metadata": { "namespace": namespace, "name": name },
-                "spec": { "clusterIP": address.to_string(), "clusterIPs": [address.to_string()], "ports": [{ "port": port, "protocol": protocol }] }
-            });
-            if name == "kubernetes" {
-                service["spec"]["ports"][0]["name"] = "https".into();
-            }
+
+        for mut service in built_in_services() {
             defaults::fill(&mut service);
             self.store.create(service)?;
         }
         Ok(())
     }
 
-    /// Policies count once this returns, for pods, labels and namespaces as they are now.
+    pub(super) fn programs(&self) -> MutexGuard<'_, Programs> {
+        self.programs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn skips_waits(&self) -> Skip {
+        *self.skip.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Pulls the images of a pod concurrently, each by its pull policy, if this run uses
+    /// registries.
+    pub(super) async fn fetch_images(&self, pod_spec: &Value) {
+        let mut pulls = Vec::new();
+        for field in ["/initContainers", "/containers"] {
+            for container in json::list(pod_spec, field) {
+                let image = text(container, "/image");
+                pulls.push(self.options.programs.fetch(image, pull_policy(container)));
+            }
+        }
+        join_all(pulls).await;
+    }
+
+    /// Enforces the NetworkPolicies for the current pods, labels and namespaces. They are in force
+    /// when this returns.
     pub(super) async fn enforce_policies(&self) -> Result<(), TargetError> {
         let mut enforced = self.isolations.lock().await;
-        let wanted = policies::desired(&self.store);
-        if wanted != *enforced {
-            self.network.set_policies(&wanted).await?;
-            *enforced = wanted;
+        let desired = policies::desired(&self.store);
+        if desired != *enforced {
+            self.network.set_policies(&desired).await?;
+            *enforced = desired;
         }
         Ok(())
     }
 }
 
-fn node(name: &str) -> Value {
-    let capacity = json!({
-        "cpu": machine::allocatable("cpu").unwrap_or(1).to_string(), "memory": machine::allocatable("memory").unwrap_or(0).to_string(), "pods": "110"
+/// Returns the Services of the API server and of the DNS server.
+fn built_in_services() -> [Value; 2] {
+    let api_ip = addresses::KUBERNETES.to_string();
+    let api_server = json!({
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": { "namespace": "default", "name": "kubernetes" },
+        "spec": {
+            "clusterIP": api_ip,
+            "clusterIPs": [api_ip],
+            "ports": [{ "port": 443, "protocol": "TCP", "name": "https" }]
+        }
     });
+
+    let dns_ip = addresses::DNS.to_string();
+    let dns_server = json!({
+        "apiVersion": "v1",
+        "kind": "Service",
+        "metadata": { "namespace": "kube-system", "name": "kube-dns" },
+        "spec": {
+            "clusterIP": dns_ip,
+            "clusterIPs": [dns_ip],
+            "ports": [{ "port": 53, "protocol": "UDP" }]
+        }
+    });
+
+    [api_server, dns_server]
+}
+
+/// Returns a ready Node that reports the whole capacity of this machine.
+fn node_object(name: &str) -> Value {
+    let labels = json!({
+        "kubernetes.io/hostname": name,
+        "kubernetes.io/os": "linux",
+        "kubernetes.io/arch": architecture()
+    });
+    let capacity = json!({
+        "cpu": machine::allocatable("cpu").unwrap_or(1).to_string(),
+        "memory": machine::allocatable("memory").unwrap_or(0).to_string(),
+        "pods": "110"
+    });
+    let ready_condition = json!({
+        "type": "Ready",
+        "status": "True",
+        "reason": "KubeletReady",
+        "message": "kubelet is posting ready status",
+        "lastTransitionTime": super::clock::now()
+    });
+
     json!({
-        "apiVersion": "v1", "kind": "Node",
-        "metadata": { "name": name, "labels": { "kubernetes.io/hostname": name, "kubernetes.io/os": "linux", "kubernetes.io/arch": architecture() } },
+        "apiVersion": "v1",
+        "kind": "Node",
+        "metadata": { "name": name, "labels": labels },
         "spec": { "podCIDR": "10.244.0.0/16" },
         "status": {
-            "capacity": capacity, "allocatable": capacity, "nodeInfo": { "architecture": architecture(), "operatingSystem": "linux", "kubeletVersion": "v1.34.0" },
-            "addresses": [{ "type": "InternalIP", "address": Network::NODE.to_string() }, { "type": "Hostname", "address": name }],
-            "conditions": [{ "type": "Ready", "status": "True", "reason": "KubeletReady", "message": "kubelet is posting ready status",
-                "lastTransitionTime": super::clock::now() }]
+            "capacity": capacity,
+            "allocatable": capacity,
+            "nodeInfo": {
+                "architecture": architecture(),
+                "operatingSystem": "linux",
+                "kubeletVersion": "v1.34.0"
+            },
+            "addresses": [
+                { "type": "InternalIP", "address": Network::NODE.to_string() },
+                { "type": "Hostname", "address": name }
+            ],
+            "conditions": [ready_condition]
         }
     })
 }
 
+/// Returns Kubernetes' name for the architecture of this machine.
 fn architecture() -> &'static str {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",

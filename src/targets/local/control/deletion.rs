@@ -1,5 +1,5 @@
-//! Deletes objects as the API server does: pods with grace, claims when no pod uses them, the rest
-//! at once.
+//! Deletes objects as the API server does: a pod after its grace period, a claim when no pod uses
+//! it, and other objects at once.
 
 use super::{
     clock,
@@ -9,22 +9,27 @@ use super::{
 };
 use serde_json::{Value, json};
 
-/// Takes the object out, or marks it where something must happen first.
-pub(super) fn delete(store: &Store, object: &Value, grace: Option<u64>) {
+/// Removes the object, or marks it as terminating if cleanup must happen first. `grace_seconds`
+/// overrides the grace period of a pod.
+pub(super) fn delete(store: &Store, object: &Value, grace_seconds: Option<u64>) {
     let kind = object["kind"].as_str().unwrap_or_default();
+    let has_finalizers = !list(object, "/metadata/finalizers").is_empty();
+
     if kind == "Pod" {
-        return pods::delete(store, object, grace);
+        pods::delete(store, object, grace_seconds);
+    } else if kind == "Namespace" || has_finalizers {
+        store.update_uid(&json::key(object), &object["metadata"]["uid"], mark_terminating);
+    } else {
+        store.remove(&json::key(object));
     }
-    if kind == "Namespace" || !list(object, "/metadata/finalizers").is_empty() {
-        store.update_uid(&json::key(object), &object["metadata"]["uid"], |object| {
-            if !json::has(object, "/metadata/deletionTimestamp") {
-                object["metadata"]["deletionTimestamp"] = clock::now();
-                if kind == "Namespace" {
-                    object["status"] = json!({ "phase": "Terminating" });
-                }
-            }
-        });
+}
+
+fn mark_terminating(object: &mut Value) {
+    if json::has(object, "/metadata/deletionTimestamp") {
         return;
     }
-    store.remove(&json::key(object));
+    object["metadata"]["deletionTimestamp"] = clock::now();
+    if object["kind"] == "Namespace" {
+        object["status"] = json!({ "phase": "Terminating" });
+    }
 }

@@ -1,4 +1,4 @@
-//! Events in the words of Kubernetes, counted where they repeat.
+//! Records Kubernetes events. A repeated event raises the count of the first one.
 
 use super::{
     clock,
@@ -8,19 +8,26 @@ use super::{
 use serde_json::{Value, json};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// At most so many are kept; the oldest go first.
-const MOST: usize = 2000;
+/// The maximum number of events in a namespace. The oldest are removed first.
+const MAX_EVENTS: usize = 2000;
 
-/// Whether an event is `Normal` or a `Warning`.
+/// The `type` of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Level {
-    /// `Normal`.
     Normal,
-    /// `Warning`.
     Warning,
 }
 
-/// Writes an event about `object`, said by `source`.
+impl Level {
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Normal => "Normal",
+            Self::Warning => "Warning",
+        }
+    }
+}
+
+/// Records an event about `object`. `source` is the component that reports it.
 pub(super) fn record_event(
     store: &Store,
     object: &Value,
@@ -32,56 +39,42 @@ pub(super) fn record_event(
     record_event_at(store, (object, None), level, reason, message, source);
 }
 
-/// The same about a field of the object, such as `spec.containers{redis}`.
+/// Like [`record_event`], but may name a field of the object, such as `spec.containers{redis}`.
 pub(super) fn record_event_at(
     store: &Store,
-    (object, field): (&Value, Option<&str>),
+    (object, field_path): (&Value, Option<&str>),
     level: Level,
     reason: &str,
     message: &str,
     source: &str,
 ) {
-    let level = if level == Level::Normal { "Normal" } else { "Warning" };
-    let namespace = namespace(object);
-    let events = store.list("Event", Some(namespace));
-    if let Some(event) = events.iter().find(|event| {
+    let events = store.list("Event", Some(event_namespace(object)));
+    let earlier = events.iter().find(|event| {
         is_same_event(event, object, reason, message)
-            && event["involvedObject"]["fieldPath"].as_str() == field
-    }) {
-        store.update(&json::key(event), |event| {
-            event["count"] = json!(json::number(event, "/count").unwrap_or(1) + 1);
-            event["lastTimestamp"] = clock::now();
-        });
+            && event["involvedObject"]["fieldPath"].as_str() == field_path
+    });
+    if let Some(earlier) = earlier {
+        store.update(&json::key(earlier), count_repetition);
         return;
     }
-    if events.len() >= MOST
+
+    if events.len() >= MAX_EVENTS
         && let Some(oldest) =
             events.iter().min_by_key(|event| text(event, "/lastTimestamp").to_owned())
     {
         store.remove(&json::key(oldest));
     }
-    let now = clock::now();
-    let nanoseconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
-    let mut event = json!({
-        "apiVersion": "v1", "kind": "Event",
-        // Named by their time, as the API's own clients do: in the order of names they are in the
-        // order of time.
-        "metadata": { "namespace": namespace, "name": format!("{}.{nanoseconds:x}", text(object, "/metadata/name")) },
-        "involvedObject": { "apiVersion": object["apiVersion"], "kind": object["kind"], "name": object["metadata"]["name"],
-            "namespace": object["metadata"]["namespace"], "uid": object["metadata"]["uid"] },
-        "type": level, "reason": reason, "message": message, "count": 1,
-        "firstTimestamp": now.clone(), "lastTimestamp": now, "source": { "component": source }
-    });
-    if let Some(field) = field {
-        event["involvedObject"]["fieldPath"] = field.into();
+
+    let mut event = new_event(object, level, reason, message, source);
+    if let Some(field_path) = field_path {
+        event["involvedObject"]["fieldPath"] = field_path.into();
     }
-    // Two events about one object never share a nanosecond; were it so, one of them would be
-    // missing, which harms nobody.
+    // This fails only if two events about one object share a nanosecond. Losing one is harmless.
     drop(store.create(event));
 }
 
-/// As [`record_event`], but only if the same was not said yet: for what a controller sees in each
-/// round.
+/// Like [`record_event`], but does nothing if the event exists. Use it for a state that a
+/// controller sees each time it reconciles.
 pub(super) fn record_event_once(
     store: &Store,
     object: &Value,
@@ -90,20 +83,51 @@ pub(super) fn record_event_once(
     message: &str,
     source: &str,
 ) {
-    if !store
-        .list("Event", Some(namespace(object)))
-        .iter()
-        .any(|event| is_same_event(event, object, reason, message))
-    {
+    let events = store.list("Event", Some(event_namespace(object)));
+    let is_recorded = events.iter().any(|event| is_same_event(event, object, reason, message));
+    if !is_recorded {
         record_event(store, object, level, reason, message, source);
     }
 }
 
-/// The namespace of an object's events: in `default` if it has no namespace.
-fn namespace(object: &Value) -> &str {
-    Some(text(object, "/metadata/namespace"))
-        .filter(|namespace| !namespace.is_empty())
-        .unwrap_or("default")
+fn new_event(object: &Value, level: Level, reason: &str, message: &str, source: &str) -> Value {
+    let now = clock::now();
+    // Kubernetes' own clients also put the time in the name, so that events sort by time.
+    let nanoseconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
+    let name = format!("{}.{nanoseconds:x}", text(object, "/metadata/name"));
+
+    json!({
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": { "namespace": event_namespace(object), "name": name },
+        "involvedObject": {
+            "apiVersion": object["apiVersion"],
+            "kind": object["kind"],
+            "name": object["metadata"]["name"],
+            "namespace": object["metadata"]["namespace"],
+            "uid": object["metadata"]["uid"]
+        },
+        "type": level.as_str(),
+        "reason": reason,
+        "message": message,
+        "count": 1,
+        "firstTimestamp": now.clone(),
+        "lastTimestamp": now,
+        "source": { "component": source }
+    })
+}
+
+fn count_repetition(event: &mut Value) {
+    event["count"] = json!(json::number(event, "/count").unwrap_or(1) + 1);
+    event["lastTimestamp"] = clock::now();
+}
+
+/// Returns the namespace for an object's events, which is `default` for a cluster-scoped object.
+fn event_namespace(object: &Value) -> &str {
+    match text(object, "/metadata/namespace") {
+        "" => "default",
+        namespace => namespace,
+    }
 }
 
 fn is_same_event(event: &Value, object: &Value, reason: &str, message: &str) -> bool {

@@ -1,4 +1,5 @@
-//! Evictions, as the API server decides them: a pod goes in order unless a budget keeps it.
+//! Evicts pods as the API server does: a pod is deleted gracefully unless a PodDisruptionBudget
+//! forbids it.
 
 use super::{
     controllers::disruption::{Standing, budgets_of},
@@ -8,37 +9,43 @@ use super::{
 };
 use serde_json::Value;
 
-/// Evicts a pod, or says in the API server's words what keeps it.
+/// Evicts a pod. The error is the API server's message for a blocked eviction.
 /// <https://kubernetes.io/docs/concepts/scheduling-eviction/api-eviction/>
 pub(super) fn evict(store: &Store, pod: &Value) -> Result<(), String> {
-    // What does not run yet, or no more, is nobody's loss.
-    let counts = pods::is_active(pod) && text(pod, "/status/phase") == "Running";
-    let budgets = if counts { budgets_of(store, pod) } else { Vec::new() };
+    // Evicting a pod that is not running disrupts nothing, so no budget applies to it.
+    let is_running = pods::is_active(pod) && text(pod, "/status/phase") == "Running";
+    let budgets = if is_running { budgets_of(store, pod) } else { Vec::new() };
     match &budgets[..] {
         [] => {}
-        [budget] => budget_lets_go(store, pod, budget)?,
+        [budget] => check_budget(store, pod, budget)?,
         _ => {
             return Err("This pod has more than one PodDisruptionBudget, which the eviction \
                         subresource does not support."
                 .into());
         }
     }
+
     pods::delete(store, pod, None);
     Ok(())
 }
 
-fn budget_lets_go(store: &Store, pod: &Value, budget: &Value) -> Result<(), String> {
-    let standing = Standing::of(store, budget);
+fn check_budget(store: &Store, pod: &Value, budget: &Value) -> Result<(), String> {
+    let budget_status = Standing::of(store, budget);
+    let desired = budget_status.desired;
+    let healthy = budget_status.healthy;
+
     if !pods::is_ready(pod) {
-        let always = text(budget, "/spec/unhealthyPodEvictionPolicy") == "AlwaysAllow";
-        if always || (standing.desired > 0 && standing.healthy >= standing.desired) {
+        let always_allows = text(budget, "/spec/unhealthyPodEvictionPolicy") == "AlwaysAllow";
+        let budget_is_met = desired > 0 && healthy >= desired;
+        if always_allows || budget_is_met {
             return Ok(());
         }
     }
-    if standing.allowed() > 0 {
+    if budget_status.allowed() > 0 {
         return Ok(());
     }
-    let (name, Standing { desired, healthy, .. }) = (text(budget, "/metadata/name"), standing);
+
+    let name = text(budget, "/metadata/name");
     Err(format!(
         "Cannot evict pod as it would violate the pod's disruption budget. The disruption budget \
          {name} needs {desired} healthy pods and has {healthy} currently"

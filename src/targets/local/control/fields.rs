@@ -1,7 +1,7 @@
-//! The table of a pod's fields: which are enforced, which cannot matter here, which give a record,
-//! and which are refused by name.
+//! Lists how the local target supports each field of a pod, and checks workloads against the list.
 //!
-//! A field that is not in the table is refused: nothing is ignored by accident.
+//! A field is enforced, harmless to ignore, ignored with a recorded assumption, or refused. A field
+//! that is not in the tables is refused, so that nothing is ignored by accident.
 
 use crate::{
     base::assumption::{Assumption, Effect, Kind, Topic},
@@ -10,56 +10,61 @@ use crate::{
 };
 use serde_json::Value;
 
-/// What becomes of a field.
+/// How the local target treats a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Field {
-    /// Carried out.
-    Done,
-    /// Cannot change what a Redis keeps or whom it answers on one machine.
+enum FieldSupport {
+    /// The field works as on a cluster.
+    Enforced,
+    /// The field is ignored. On one machine it cannot affect the data or the clients of Redis.
     Harmless,
-    /// Not enforced, with a record of what that can affect.
+    /// The field is ignored, and an assumption records what that can affect.
     Recorded(Effect, Topic),
-    /// Not carried out, unless it says what is so anyway (`false`, empty).
+    /// The workload is refused for this reason, unless the field is `false` or empty.
     Refused(&'static str),
 }
 
-use Field::{Done, Harmless, Recorded, Refused};
+use FieldSupport::{Enforced, Harmless, Recorded, Refused};
 
 const NO_TLS: &str = "probes over TLS are not made here";
-const HOST: &str = "a pod here never shares the machine's own namespaces";
-/// For a team's crate, which may build us with a later API.
-const NEWER: Field = Refused("fields that are newer than Kubernetes 1.34 are not supported here");
+const NO_HOST_NAMESPACES: &str = "a pod here never shares the machine's own namespaces";
+/// A crate that depends on this one may build it against a later Kubernetes API.
+const TOO_NEW: FieldSupport =
+    Refused("fields that are newer than Kubernetes 1.34 are not supported here");
 
-/// Fields of a pod's spec; a line holds for all beneath it unless a longer one says otherwise.
-const POD: &[(&str, Field)] = &[
-    ("containers", Done),
-    ("initContainers", Done),
+/// Rows of a field path and its support. A row also covers the fields below its path, unless a row
+/// with a longer path matches. `[]` in a path stands for any entry of a list.
+type FieldTable = [(&'static str, FieldSupport)];
+
+/// Fields of a pod's spec.
+const POD: &FieldTable = &[
+    ("containers", Enforced),
+    ("initContainers", Enforced),
     ("ephemeralContainers", Refused("ephemeral containers are not started here")),
-    ("volumes", Done),
-    ("restartPolicy", Done),
-    ("terminationGracePeriodSeconds", Done),
-    ("nodeName", Done),
-    ("nodeSelector", Done),
-    ("affinity", Done),
-    ("tolerations", Done),
-    ("topologySpreadConstraints", Done),
-    ("hostname", Done),
-    ("subdomain", Done),
+    ("volumes", Enforced),
+    ("restartPolicy", Enforced),
+    ("terminationGracePeriodSeconds", Enforced),
+    ("nodeName", Enforced),
+    ("nodeSelector", Enforced),
+    ("affinity", Enforced),
+    ("tolerations", Enforced),
+    ("topologySpreadConstraints", Enforced),
+    ("hostname", Enforced),
+    ("subdomain", Enforced),
     ("hostnameOverride", Refused("the host name is that of the pod here")),
     ("setHostnameAsFQDN", Refused("the kernel's host name is the short one here")),
-    ("hostAliases", Done),
-    ("serviceAccountName", Done),
-    ("serviceAccount", Done),
-    ("automountServiceAccountToken", Done),
-    ("enableServiceLinks", Done),
+    ("hostAliases", Enforced),
+    ("serviceAccountName", Enforced),
+    ("serviceAccount", Enforced),
+    ("automountServiceAccountToken", Enforced),
+    ("enableServiceLinks", Enforced),
     ("imagePullSecrets", Harmless),
     ("priorityClassName", Harmless),
     ("priority", Harmless),
     ("preemptionPolicy", Harmless),
-    ("dnsPolicy", Done),
-    ("dnsConfig", Done),
-    ("activeDeadlineSeconds", Done),
-    ("schedulerName", Done),
+    ("dnsPolicy", Enforced),
+    ("dnsConfig", Enforced),
+    ("activeDeadlineSeconds", Enforced),
+    ("schedulerName", Enforced),
     ("schedulingGates", Refused("scheduling gates are not waited for here")),
     ("readinessGates", Refused("no controller sets readiness gates here")),
     ("runtimeClassName", Refused("there is one runtime here")),
@@ -68,17 +73,17 @@ const POD: &[(&str, Field)] = &[
     ("resources.limits.memory", Recorded(Effect::Decides, Topic::Capacity)),
     ("resourceClaims", Refused("devices are not allocated here")),
     ("os", Harmless),
-    ("hostNetwork", Refused(HOST)),
-    ("hostPID", Refused(HOST)),
-    ("hostIPC", Refused(HOST)),
+    ("hostNetwork", Refused(NO_HOST_NAMESPACES)),
+    ("hostPID", Refused(NO_HOST_NAMESPACES)),
+    ("hostIPC", Refused(NO_HOST_NAMESPACES)),
     ("hostUsers", Harmless),
     ("shareProcessNamespace", Refused("each container has its own process namespace here")),
-    ("securityContext.runAsUser", Done),
-    ("securityContext.runAsGroup", Done),
-    ("securityContext.runAsNonRoot", Done),
-    ("securityContext.fsGroup", Done),
-    ("securityContext.fsGroupChangePolicy", Done),
-    ("securityContext.supplementalGroups", Done),
+    ("securityContext.runAsUser", Enforced),
+    ("securityContext.runAsGroup", Enforced),
+    ("securityContext.runAsNonRoot", Enforced),
+    ("securityContext.fsGroup", Enforced),
+    ("securityContext.fsGroupChangePolicy", Enforced),
+    ("securityContext.supplementalGroups", Enforced),
     ("securityContext.supplementalGroupsPolicy", Harmless),
     ("securityContext.seccompProfile", Harmless),
     ("securityContext.seccompProfile.localhostProfile", Recorded(Effect::Helps, Topic::Any)),
@@ -91,58 +96,58 @@ const POD: &[(&str, Field)] = &[
 ];
 
 /// Fields of a container.
-const CONTAINER: &[(&str, Field)] = &[
-    ("name", Done),
-    ("image", Done),
+const CONTAINER: &FieldTable = &[
+    ("name", Enforced),
+    ("image", Enforced),
     ("imagePullPolicy", Harmless),
-    ("command", Done),
-    ("args", Done),
-    ("env", Done),
+    ("command", Enforced),
+    ("args", Enforced),
+    ("env", Enforced),
     ("env[].valueFrom.fileKeyRef", Refused("environment files are not read here")),
-    ("envFrom", Done),
-    ("workingDir", Done),
-    ("ports", Done),
+    ("envFrom", Enforced),
+    ("workingDir", Enforced),
+    ("ports", Enforced),
     ("ports[].hostPort", Refused("no port is opened on a node here")),
     ("ports[].hostIP", Harmless),
-    ("resources", Done),
+    ("resources", Enforced),
     ("resources.limits.cpu", Recorded(Effect::None, Topic::Capacity)),
     ("resources.limits.ephemeral-storage", Recorded(Effect::Helps, Topic::Capacity)),
     ("resources.claims", Refused("devices are not allocated here")),
     ("resizePolicy", Harmless),
-    ("restartPolicy", Done),
+    ("restartPolicy", Enforced),
     ("restartPolicyRules", Refused("rules for restarts by exit code are not followed here")),
-    ("volumeMounts", Done),
-    ("volumeMounts[].bindMountOptions", NEWER),
+    ("volumeMounts", Enforced),
+    ("volumeMounts[].bindMountOptions", TOO_NEW),
     ("volumeMounts[].mountPropagation", Harmless),
     ("volumeMounts[].recursiveReadOnly", Harmless),
     ("volumeDevices", Refused("there are no block devices here")),
-    ("lifecycle.postStart.exec", Done),
-    ("lifecycle.preStop.exec", Done),
-    ("lifecycle.preStop.sleep", Done),
-    ("lifecycle.postStart.sleep", Done),
+    ("lifecycle.postStart.exec", Enforced),
+    ("lifecycle.preStop.exec", Enforced),
+    ("lifecycle.preStop.sleep", Enforced),
+    ("lifecycle.postStart.sleep", Enforced),
     ("lifecycle.postStart.httpGet", Refused("hooks over HTTP are not called here")),
     ("lifecycle.preStop.httpGet", Refused("hooks over HTTP are not called here")),
     ("lifecycle.postStart.tcpSocket", Refused("Kubernetes does not call hooks over TCP")),
     ("lifecycle.preStop.tcpSocket", Refused("Kubernetes does not call hooks over TCP")),
     ("lifecycle.stopSignal", Refused("containers are stopped by SIGTERM here")),
-    ("livenessProbe", Done),
+    ("livenessProbe", Enforced),
     ("livenessProbe.grpc", Refused("probes over gRPC are not made here")),
     ("livenessProbe.httpGet.scheme", Refused(NO_TLS)),
-    ("livenessProbe.httpGet.protocol", NEWER),
-    ("readinessProbe", Done),
+    ("livenessProbe.httpGet.protocol", TOO_NEW),
+    ("readinessProbe", Enforced),
     ("readinessProbe.grpc", Refused("probes over gRPC are not made here")),
     ("readinessProbe.httpGet.scheme", Refused(NO_TLS)),
-    ("readinessProbe.httpGet.protocol", NEWER),
-    ("startupProbe", Done),
+    ("readinessProbe.httpGet.protocol", TOO_NEW),
+    ("startupProbe", Enforced),
     ("startupProbe.grpc", Refused("probes over gRPC are not made here")),
     ("startupProbe.httpGet.scheme", Refused(NO_TLS)),
-    ("startupProbe.httpGet.protocol", NEWER),
-    ("securityContext.runAsUser", Done),
-    ("securityContext.runAsGroup", Done),
-    ("securityContext.runAsNonRoot", Done),
-    ("securityContext.readOnlyRootFilesystem", Done),
-    ("securityContext.allowPrivilegeEscalation", Done),
-    ("securityContext.capabilities", Done),
+    ("startupProbe.httpGet.protocol", TOO_NEW),
+    ("securityContext.runAsUser", Enforced),
+    ("securityContext.runAsGroup", Enforced),
+    ("securityContext.runAsNonRoot", Enforced),
+    ("securityContext.readOnlyRootFilesystem", Enforced),
+    ("securityContext.allowPrivilegeEscalation", Enforced),
+    ("securityContext.capabilities", Enforced),
     ("securityContext.privileged", Refused("no container here has rights over the machine")),
     ("securityContext.procMount", Harmless),
     ("securityContext.seccompProfile", Harmless),
@@ -159,29 +164,29 @@ const CONTAINER: &[(&str, Field)] = &[
 ];
 
 /// Fields of a volume. Every other kind of volume is refused.
-const VOLUME: &[(&str, Field)] = &[
-    ("name", Done),
-    ("configMap", Done),
-    ("configMap.defaultUser", NEWER),
-    ("configMap.items[].user", NEWER),
-    ("secret", Done),
-    ("secret.defaultUser", NEWER),
-    ("secret.items[].user", NEWER),
-    ("emptyDir", Done),
-    ("emptyDir.mode", NEWER),
-    ("persistentVolumeClaim", Done),
-    ("ephemeral", Done),
-    ("hostPath", Done),
-    ("downwardAPI", Done),
-    ("downwardAPI.defaultUser", NEWER),
-    ("downwardAPI.items[].user", NEWER),
-    ("projected.defaultMode", Done),
-    ("projected.sources[].configMap", Done),
-    ("projected.sources[].configMap.items[].user", NEWER),
-    ("projected.sources[].secret", Done),
-    ("projected.sources[].secret.items[].user", NEWER),
-    ("projected.sources[].downwardAPI", Done),
-    ("projected.sources[].downwardAPI.items[].user", NEWER),
+const VOLUME: &FieldTable = &[
+    ("name", Enforced),
+    ("configMap", Enforced),
+    ("configMap.defaultUser", TOO_NEW),
+    ("configMap.items[].user", TOO_NEW),
+    ("secret", Enforced),
+    ("secret.defaultUser", TOO_NEW),
+    ("secret.items[].user", TOO_NEW),
+    ("emptyDir", Enforced),
+    ("emptyDir.mode", TOO_NEW),
+    ("persistentVolumeClaim", Enforced),
+    ("ephemeral", Enforced),
+    ("hostPath", Enforced),
+    ("downwardAPI", Enforced),
+    ("downwardAPI.defaultUser", TOO_NEW),
+    ("downwardAPI.items[].user", TOO_NEW),
+    ("projected.defaultMode", Enforced),
+    ("projected.sources[].configMap", Enforced),
+    ("projected.sources[].configMap.items[].user", TOO_NEW),
+    ("projected.sources[].secret", Enforced),
+    ("projected.sources[].secret.items[].user", TOO_NEW),
+    ("projected.sources[].downwardAPI", Enforced),
+    ("projected.sources[].downwardAPI.items[].user", TOO_NEW),
     (
         "projected.sources[].serviceAccountToken",
         Refused("there is no API server that would take a token here"),
@@ -189,7 +194,8 @@ const VOLUME: &[(&str, Field)] = &[
     ("projected.sources[].clusterTrustBundle", Refused("there is no API server with bundles here")),
 ];
 
-/// Where the pod's spec stands in an object of that kind.
+/// Returns the JSON pointer to the pod spec in an object of this kind. `None` if the kind runs no
+/// pods here.
 pub(super) fn pod_spec(kind: &str) -> Option<&'static str> {
     match kind {
         "Pod" => Some("/spec"),
@@ -200,110 +206,129 @@ pub(super) fn pod_spec(kind: &str) -> Option<&'static str> {
     }
 }
 
-/// The records of the object's pod. The error is its first refused field.
+/// Returns an assumption for each ignored field of the object's pod that can matter. Fails at the
+/// first refused field.
 ///
-/// Containers for which `runs` says no are never started: their fields do not matter.
+/// Containers for which `will_run` is false never start, so their fields are not checked.
 pub(super) fn classify(
     object: &Object,
-    runs: &dyn Fn(&Value) -> bool,
+    will_run: &dyn Fn(&Value) -> bool,
 ) -> Result<Vec<Assumption>, Unsupported> {
-    let mut records = Vec::new();
-    let Some((pointer, spec)) =
-        pod_spec(object.kind()).and_then(|pointer| Some((pointer, object.at(pointer)?)))
-    else {
-        return Ok(records);
-    };
-    let mut found = Vec::new();
-    walk(spec, "", pointer, POD, &mut found);
-    for (list, table) in
-        [("initContainers", CONTAINER), ("containers", CONTAINER), ("volumes", VOLUME)]
-    {
-        for (at, entry) in object
-            .items_at(&format!("{pointer}/{list}"))
-            .filter(|(_, entry)| list == "volumes" || runs(entry))
-        {
-            walk(entry, "", &at, table, &mut found);
-        }
-    }
-    for Found { path, pointer, class } in found {
-        match class {
-            Done | Harmless => {}
+    let mut assumptions = Vec::new();
+    for UsedField { path, pointer, support } in used_fields(object, will_run) {
+        match support {
+            Enforced | Harmless => {}
             Refused(reason) => {
                 return Err(unsupported(&pointer, reason, &object.place_of(&pointer)));
             }
             Recorded(effect, topic) => {
-                let text = format!(
+                let message = format!(
                     "`{path}` ({}) is not enforced here; `--target kind` enforces it",
                     object.place_of(&pointer)
                 );
-                records.push(
-                    Assumption::new(Kind::Ignored, effect, format!("`{path}`"), text).about(topic),
-                );
+                let subject = format!("`{path}`");
+                let assumption = Assumption::new(Kind::Ignored, effect, subject, message);
+                assumptions.push(assumption.about(topic));
             }
         }
     }
-    Ok(records)
+    Ok(assumptions)
 }
 
-/// The refusal of a field or kind at its place.
-pub(super) fn unsupported(what: &str, reason: impl Into<String>, place: &Place) -> Unsupported {
-    let what = what.trim_start_matches('/').replace('/', ".");
+/// Returns the error for an unsupported field or object. A JSON pointer as `subject` is written
+/// with dots.
+pub(super) fn unsupported(subject: &str, reason: impl Into<String>, place: &Place) -> Unsupported {
+    let subject = subject.trim_start_matches('/').replace('/', ".");
     Unsupported {
-        capability: Capability::Field(format!("{what} at {place}")),
+        capability: Capability::Field(format!("{subject} at {place}")),
         reason: reason.into(),
     }
 }
 
 /// A field that a pod sets.
-struct Found {
-    /// As the tables write it.
+struct UsedField {
+    /// The path in the notation of the tables, such as `ports[].hostPort`.
     path: String,
+    /// The JSON pointer into the object.
     pointer: String,
-    class: Field,
+    support: FieldSupport,
 }
 
-fn has_lines_below(path: &str, table: &[(&str, Field)]) -> bool {
-    path.is_empty()
-        || table.iter().any(|(name, _)| {
-            name.strip_prefix(path).is_some_and(|rest| rest.starts_with(['.', '[']))
-        })
-}
+/// Returns the fields that are set in the object's pod spec, its containers and its volumes.
+fn used_fields(object: &Object, will_run: &dyn Fn(&Value) -> bool) -> Vec<UsedField> {
+    let Some(spec_pointer) = pod_spec(object.kind()) else { return Vec::new() };
+    let Some(spec) = object.at(spec_pointer) else { return Vec::new() };
 
-fn walk(value: &Value, path: &str, pointer: &str, table: &[(&str, Field)], found: &mut Vec<Found>) {
-    match value {
-        _ if says_nothing(value) || path.ends_with(".scheme") && value == "HTTP" => {}
-        Value::Object(fields) if has_lines_below(path, table) => {
-            for (name, value) in fields {
-                let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-                walk(value, &path, &crate::manifest::pointer::join(pointer, name), table, found);
+    let mut used = Vec::new();
+    collect_fields(spec, "", spec_pointer, POD, &mut used);
+    for list in ["initContainers", "containers"] {
+        for (pointer, container) in object.items_at(&format!("{spec_pointer}/{list}")) {
+            if will_run(container) {
+                collect_fields(container, "", &pointer, CONTAINER, &mut used);
             }
         }
-        Value::Array(entries) if has_lines_below(path, table) => {
-            for (index, value) in entries.iter().enumerate() {
-                walk(value, &format!("{path}[]"), &format!("{pointer}/{index}"), table, found);
+    }
+    for (pointer, volume) in object.items_at(&format!("{spec_pointer}/volumes")) {
+        collect_fields(volume, "", &pointer, VOLUME, &mut used);
+    }
+    used
+}
+
+/// Adds the fields that `value` sets to `used`. It descends only as deep as the table has rows.
+fn collect_fields(
+    value: &Value,
+    path: &str,
+    pointer: &str,
+    table: &FieldTable,
+    used: &mut Vec<UsedField>,
+) {
+    let is_default_scheme = path.ends_with(".scheme") && value == "HTTP";
+    if is_unset(value) || is_default_scheme {
+        return;
+    }
+
+    match value {
+        Value::Object(fields) if has_rows_below(path, table) => {
+            for (name, child) in fields {
+                let child_path =
+                    if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
+                let child_pointer = crate::manifest::pointer::join(pointer, name);
+                collect_fields(child, &child_path, &child_pointer, table, used);
+            }
+        }
+        Value::Array(entries) if has_rows_below(path, table) => {
+            let entry_path = format!("{path}[]");
+            for (index, entry) in entries.iter().enumerate() {
+                collect_fields(entry, &entry_path, &format!("{pointer}/{index}"), table, used);
             }
         }
         _ => {
-            let class = lookup(path, table)
+            let support = lookup(path, table)
                 .unwrap_or(Refused("this field is not known to be supported here"));
-            found.push(Found { path: path.to_owned(), pointer: pointer.to_owned(), class });
+            used.push(UsedField { path: path.to_owned(), pointer: pointer.to_owned(), support });
         }
     }
 }
 
-/// The longest line that the path is at or beneath.
-fn lookup(path: &str, table: &[(&str, Field)]) -> Option<Field> {
-    let beneath = |name: &str| {
-        path.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', '[']))
-    };
-    table
-        .iter()
-        .filter(|(name, _)| beneath(name))
-        .max_by_key(|(name, _)| name.len())
-        .map(|(_, field)| *field)
+fn has_rows_below(path: &str, table: &FieldTable) -> bool {
+    path.is_empty() || table.iter().any(|(row_path, _)| is_below(row_path, path))
 }
 
-fn says_nothing(value: &Value) -> bool {
+/// Returns the support of the most specific row that covers the path.
+fn lookup(path: &str, table: &FieldTable) -> Option<FieldSupport> {
+    table
+        .iter()
+        .filter(|(row_path, _)| path == *row_path || is_below(path, row_path))
+        .max_by_key(|(row_path, _)| row_path.len())
+        .map(|(_, support)| *support)
+}
+
+fn is_below(path: &str, ancestor: &str) -> bool {
+    path.strip_prefix(ancestor).is_some_and(|rest| rest.starts_with(['.', '[']))
+}
+
+/// Whether the value is null, `false` or empty, which counts as not setting the field.
+fn is_unset(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
         Value::Array(entries) => entries.is_empty(),
@@ -345,15 +370,10 @@ mod tests {
         }
     }
 
-    fn without_class<T: de::DeserializeOwned>(
-        prefix: &str,
-        table: &[(&str, Field)],
-    ) -> Vec<String> {
+    fn without_class<T: de::DeserializeOwned>(prefix: &str, table: &FieldTable) -> Vec<String> {
         let names = T::deserialize(FieldNames).map(drop).expect_err("the names").to_string();
         let paths = names.split(' ').map(|name| format!("{prefix}{name}"));
-        paths
-            .filter(|path| lookup(path, table).is_none() && !has_lines_below(path, table))
-            .collect()
+        paths.filter(|path| lookup(path, table).is_none() && !has_rows_below(path, table)).collect()
     }
 
     #[test]

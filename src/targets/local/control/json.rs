@@ -1,5 +1,5 @@
-//! What the control plane does to objects as JSON: fields set, owners named, conditions kept;
-//! reading is `manifest::json`.
+//! Helpers for the control plane's JSON objects: keys, owner references and conditions. The general
+//! getters and setters are re-exported from `manifest`.
 
 use crate::manifest::ObjectKey;
 pub(super) use crate::manifest::{
@@ -8,7 +8,7 @@ pub(super) use crate::manifest::{
 };
 use serde_json::{Value, json};
 
-/// The list inside `value`, made one where it is none.
+/// Returns `value` as a list. Any other value is first replaced with an empty list.
 pub(super) fn list_mut(value: &mut Value) -> &mut Vec<Value> {
     if !value.is_array() {
         *value = json!([]);
@@ -19,12 +19,12 @@ pub(super) fn list_mut(value: &mut Value) -> &mut Vec<Value> {
     }
 }
 
-/// The texts in the list at a JSON pointer.
+/// Returns the strings in the list at a JSON pointer.
 pub(super) fn strings(object: &Value, pointer: &str) -> Vec<String> {
-    list(object, pointer).iter().filter_map(|text| text.as_str().map(str::to_owned)).collect()
+    list(object, pointer).iter().filter_map(|entry| entry.as_str().map(str::to_owned)).collect()
 }
 
-/// What names the object.
+/// Returns the kind, namespace and name of the object.
 pub(super) fn key(object: &Value) -> ObjectKey {
     ObjectKey {
         kind: text(object, "/kind").to_owned(),
@@ -33,7 +33,7 @@ pub(super) fn key(object: &Value) -> ObjectKey {
     }
 }
 
-/// A key from its parts.
+/// Builds a key. The namespace is empty for a cluster-scoped object.
 pub(super) fn key_of(kind: &str, namespace: &str, name: &str) -> ObjectKey {
     ObjectKey { kind: kind.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
 }
@@ -43,15 +43,19 @@ pub(super) fn is_controlled_by(object: &Value, owner: &Value) -> bool {
     controller(object).is_some_and(|reference| reference["uid"] == owner["metadata"]["uid"])
 }
 
-/// The reference by which `owner` controls what it makes.
+/// Returns the `ownerReferences` for an object that `owner` controls.
 pub(super) fn owner_reference(owner: &Value) -> Value {
     json!([{
-        "apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": owner["metadata"]["name"],
-        "uid": owner["metadata"]["uid"], "controller": true, "blockOwnerDeletion": true
+        "apiVersion": owner["apiVersion"],
+        "kind": owner["kind"],
+        "name": owner["metadata"]["name"],
+        "uid": owner["metadata"]["uid"],
+        "controller": true,
+        "blockOwnerDeletion": true
     }])
 }
 
-/// Sets a condition; the transition time moves only with the status.
+/// Sets the condition of type `kind`. Its `lastTransitionTime` changes only if its status does.
 pub(super) fn set_condition(
     object: &mut Value,
     kind: &str,
@@ -59,26 +63,27 @@ pub(super) fn set_condition(
     reason: &str,
     message: &str,
 ) {
-    let before = condition(object, kind).cloned();
-    let since = match &before {
-        Some(before) if before["status"] == status => before["lastTransitionTime"].clone(),
+    let since = match condition(object, kind) {
+        Some(previous) if previous["status"] == status => previous["lastTransitionTime"].clone(),
         _ => super::clock::now(),
     };
-    let mut condition = json!({ "type": kind, "status": status, "lastTransitionTime": since });
+
+    let mut updated = json!({ "type": kind, "status": status, "lastTransitionTime": since });
     if !reason.is_empty() {
-        condition["reason"] = reason.into();
+        updated["reason"] = reason.into();
     }
     if !message.is_empty() {
-        condition["message"] = message.into();
+        updated["message"] = message.into();
     }
+
     let conditions = list_mut(entry(entry(object, "status"), "conditions"));
     match conditions.iter_mut().find(|condition| condition["type"] == kind) {
-        Some(place) => *place = condition,
-        None => conditions.push(condition),
+        Some(existing) => *existing = updated,
+        None => conditions.push(updated),
     }
 }
 
-/// Takes a condition away.
+/// Removes the condition of type `kind`.
 pub(super) fn clear_condition(object: &mut Value, kind: &str) {
     if let Some(conditions) = object.pointer_mut("/status/conditions").and_then(Value::as_array_mut)
     {

@@ -1,28 +1,29 @@
-//! Which kinds of objects this cluster serves, which it takes without carrying them out, and which
-//! it does not know.
+//! Lists the kinds of objects that the local cluster knows, and whether each takes effect or is
+//! only stored.
 
 use super::json::text;
 use serde_json::Value;
 
-/// What becomes of an object of a kind.
+/// How the local cluster treats the objects of a kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Handling {
-    /// Controllers carry it out.
+    /// The object takes effect, as on a cluster.
     Served,
-    /// Kept as it is; it cannot touch a Redis' data or connections. The text says what is not done.
+    /// The object is only stored. It cannot affect the data or connections of Redis. The text tells
+    /// the user what does not happen.
     Kept(&'static str),
-    /// Whether it matters depends on what else there is.
+    /// An autoscaler: it is refused if it targets Redis, and accepted otherwise.
     Judged,
 }
 
 use Handling::{Judged, Kept, Served};
 
-const RIGHTS: Handling =
+const NO_RBAC: Handling =
     Kept("no API server can be reached from pods here, so rights are not enforced");
-const MONITORING: Handling = Kept("nothing scrapes or alerts here");
-const OUTSIDE: Handling = Kept("nothing comes in from outside the cluster here");
+const NO_MONITORING: Handling = Kept("nothing scrapes or alerts here");
+const NO_INGRESS: Handling = Kept("nothing comes in from outside the cluster here");
 
-/// The register: a kind, its version (empty where any will do), and what becomes of its objects.
+/// Rows of a kind, its `apiVersion` and its handling. An empty version matches every version.
 const KINDS: &[(&str, &str, Handling)] = &[
     ("Namespace", "v1", Served),
     ("Node", "v1", Served),
@@ -48,35 +49,40 @@ const KINDS: &[(&str, &str, Handling)] = &[
     ("NetworkPolicy", "networking.k8s.io/v1", Served),
     ("LimitRange", "v1", Served),
     ("ResourceQuota", "v1", Served),
-    ("Ingress", "networking.k8s.io/v1", OUTSIDE),
-    ("IngressClass", "networking.k8s.io/v1", OUTSIDE),
-    ("Gateway", "", OUTSIDE),
-    ("HTTPRoute", "", OUTSIDE),
-    ("IngressRoute", "", OUTSIDE),
+    ("Ingress", "networking.k8s.io/v1", NO_INGRESS),
+    ("IngressClass", "networking.k8s.io/v1", NO_INGRESS),
+    ("Gateway", "", NO_INGRESS),
+    ("HTTPRoute", "", NO_INGRESS),
+    ("IngressRoute", "", NO_INGRESS),
     ("Certificate", "", Kept("no certificate is issued here; a Secret it should make is missing")),
-    ("Role", "rbac.authorization.k8s.io/v1", RIGHTS),
-    ("RoleBinding", "rbac.authorization.k8s.io/v1", RIGHTS),
-    ("ClusterRole", "rbac.authorization.k8s.io/v1", RIGHTS),
-    ("ClusterRoleBinding", "rbac.authorization.k8s.io/v1", RIGHTS),
-    // Each node takes any number of pods, so that none ever gives way to another.
+    ("Role", "rbac.authorization.k8s.io/v1", NO_RBAC),
+    ("RoleBinding", "rbac.authorization.k8s.io/v1", NO_RBAC),
+    ("ClusterRole", "rbac.authorization.k8s.io/v1", NO_RBAC),
+    ("ClusterRoleBinding", "rbac.authorization.k8s.io/v1", NO_RBAC),
+    // Each node takes any number of pods, so no pod is ever preempted.
     ("PriorityClass", "scheduling.k8s.io/v1", Served),
     ("RuntimeClass", "node.k8s.io/v1", Kept("there is one runtime here")),
-    ("ServiceMonitor", "", MONITORING),
-    ("PodMonitor", "", MONITORING),
-    ("PrometheusRule", "", MONITORING),
-    ("GrafanaDashboard", "", MONITORING),
+    ("ServiceMonitor", "", NO_MONITORING),
+    ("PodMonitor", "", NO_MONITORING),
+    ("PrometheusRule", "", NO_MONITORING),
+    ("GrafanaDashboard", "", NO_MONITORING),
     ("Application", "", Kept("Argo CD does not run here")),
     ("AppProject", "", Kept("Argo CD does not run here")),
     ("CustomResourceDefinition", "apiextensions.k8s.io/v1", Kept("its objects are not known here")),
     ("HorizontalPodAutoscaler", "", Judged),
 ];
 
-/// What becomes of an object; `None` for one of a kind that is not known, or that only shares its
-/// name with one, as Knative's `Service`.
+/// Returns the handling of an object. `None` if its kind is unknown, or only shares its name with a
+/// known kind, as Knative's `Service` does.
 pub(super) fn of(object: &Value) -> Option<Handling> {
-    let (name, version) = (text(object, "/kind"), text(object, "/apiVersion"));
-    let known = KINDS
-        .iter()
-        .find(|(kind, known, _)| *kind == name && (known.is_empty() || *known == version));
-    known.map(|(.., handling)| *handling)
+    let object_kind = text(object, "/kind");
+    let object_version = text(object, "/apiVersion");
+
+    for &(kind, version, handling) in KINDS {
+        let version_matches = version.is_empty() || version == object_version;
+        if kind == object_kind && version_matches {
+            return Some(handling);
+        }
+    }
+    None
 }

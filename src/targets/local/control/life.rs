@@ -1,5 +1,7 @@
-//! Gives the pods of a Compose service the life of a Docker container. The kubelet and the network
-//! read it from an annotation.
+//! Makes the pods of a Compose service behave like Docker containers.
+//!
+//! A Compose service runs here as a Deployment. Its lifecycle (restart policy, dependencies and
+//! addresses) goes into an annotation of the pod, where the kubelet and the network read it.
 
 use super::{
     json::{self, key_of, list, text},
@@ -10,6 +12,7 @@ use crate::{
     manifest::{
         Object, ObjectKey,
         compose::{BOUND_PATH, HOST_NAME, LIFE_ANNOTATION, Life, SERVICE},
+        mentions_redis,
     },
 };
 use serde_json::{Value, json};
@@ -19,123 +22,142 @@ use std::{
     sync::{Mutex, MutexGuard, PoisonError},
 };
 
-/// The node that stands for the one host of a project.
+/// The node that stands for the single Docker host of a project.
 const HOST_NODE: &str = "node-1";
 
-/// The pods that got the order `Remove`.
+/// The pods that are removed as by `docker compose down`. Each passes its address on to the next
+/// pod of its service.
 #[derive(Default)]
-pub(super) struct Removals(Mutex<BTreeMap<ObjectKey, Removal>>);
+pub(super) struct Removals(Mutex<BTreeMap<ObjectKey, RemovedPod>>);
 
-struct Removal {
+struct RemovedPod {
+    /// The name of the pod's Compose service.
     service: Value,
-    /// `None` once a new pod has it.
+    /// `None` once a new pod has taken the address.
     address: Option<Ipv4Addr>,
 }
 
 impl Removals {
     pub(super) fn add(&self, pod: &Value) {
-        let removal = Removal {
+        let removed = RemovedPod {
             service: pod["metadata"]["labels"][SERVICE].clone(),
             address: text(pod, "/status/podIP").parse().ok(),
         };
-        self.all().insert(json::key(pod), removal);
+        self.lock().insert(json::key(pod), removed);
     }
 
     pub(super) fn pods(&self) -> Vec<ObjectKey> {
-        self.all().keys().cloned().collect()
+        self.lock().keys().cloned().collect()
     }
 
-    /// Hands this pod the address of a removed one of its service.
+    /// Takes the address of a removed pod of the same service as `pod`, if one is left.
     pub(super) fn take_address(&self, pod: &Value) -> Option<Ipv4Addr> {
         let service = &pod["metadata"]["labels"][SERVICE];
-        self.all()
+        self.lock()
             .values_mut()
-            .filter(|removal| removal.service == *service)
-            .find_map(|removal| removal.address.take())
+            .filter(|removed| removed.service == *service)
+            .find_map(|removed| removed.address.take())
     }
 
-    fn all(&self) -> MutexGuard<'_, BTreeMap<ObjectKey, Removal>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<ObjectKey, RemovedPod>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// `None` unless the pod is the container of a Compose service.
+/// Reads the lifecycle from a pod's annotation. `None` if the pod belongs to no Compose service.
 pub(super) fn of(pod: &Value) -> Option<Life> {
-    serde_json::from_str(pod["metadata"]["annotations"][LIFE_ANNOTATION].as_str()?).ok()
+    let annotation = pod["metadata"]["annotations"][LIFE_ANNOTATION].as_str()?;
+    serde_json::from_str(annotation).ok()
 }
 
-/// The record for an address that is taken as the host's.
-pub(super) fn assumed_host(service: &Object) -> Option<Assumption> {
-    Some(service.life()?.wiring.assumed_host?.assumption())
-}
-
-/// The record for a service with a `user` other than root and a writable bound path. The owner of
-/// that path on the host is unknown.
-pub(super) fn assumed_owner(store: &Store, service: &Object) -> Option<Assumption> {
-    if !service.is_of_compose() {
-        return None;
-    }
-    let pod = &service.json["spec"]["template"]["spec"];
-    let user = pod["securityContext"]["runAsUser"].as_u64().filter(|user| *user != 0)?;
-    let mut writable =
-        list(pod, "/containers/0/volumeMounts").iter().filter(|mount| mount["readOnly"] != true);
-    let path = writable.find_map(|mount| bound_path(store, service, mount))?;
-
-    let reason = format!(
-        "{} runs as user {user} and may write to {path} here; on your host that depends on its \
-         owner",
-        service.subject()
-    );
-    let record = Assumption::new(
-        Kind::Interpreted,
-        Effect::Helps,
-        format!("that user {user} may write to {path}"),
-        reason,
-    );
-    let is_redis = crate::manifest::mentions_redis(text(pod, "/containers/0/image"));
-    Some(if is_redis { record } else { record.in_application() })
-}
-
-/// The path of the project whose copy a service gets at this mount.
-fn bound_path(store: &Store, service: &Object, mount: &Value) -> Option<String> {
-    let volume = list(&service.json, "/spec/template/spec/volumes")
-        .iter()
-        .find(|volume| volume["name"] == mount["name"])?;
-    let files =
-        store.get(&key_of("ConfigMap", service.namespace(), text(volume, "/configMap/name")))?;
-    let path = files["metadata"]["annotations"][BOUND_PATH].as_str()?;
-    Some(if path.is_empty() { "." } else { path }.to_owned())
-}
-
-/// Writes the life of a service into the pod template that goes out. Returns what that assumes of
-/// the host.
+/// Writes the lifecycle of a Compose service into the pod template of `outgoing`. Returns an
+/// assumption if the service relies on Docker Desktop.
 pub(super) fn give(service: &Object, outgoing: &mut Value) -> Option<Assumption> {
     let life = service.life()?;
     let template = &mut outgoing["spec"]["template"];
+
     template["metadata"]["annotations"][LIFE_ANNOTATION] = json!(life).to_string().into();
     for (name, address) in &life.wiring.hosts {
         json::list_mut(&mut template["spec"]["hostAliases"])
             .push(json!({ "ip": address, "hostnames": [name] }));
     }
     if !life.is_for_swarm {
-        let host = json!({ "matchExpressions": [{ "key": "kubernetes.io/hostname", "operator": "In", "values": [HOST_NODE] }] });
-        let preferred = json!([{ "weight": 100, "preference": host }]);
-        template["spec"]["affinity"]["nodeAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"] =
-            preferred;
+        prefer_host_node(&mut template["spec"]);
     }
 
-    let needs_desktop = life.wiring.host_names.iter().any(|name| name == HOST_NAME)
-        && !life.wiring.hosts.contains_key(HOST_NAME);
-    if !needs_desktop {
+    assumed_docker_desktop(service, &life, &template["spec"])
+}
+
+fn prefer_host_node(pod_spec: &mut Value) {
+    let is_host_node =
+        json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": [HOST_NODE] });
+    let node_affinity = &mut pod_spec["affinity"]["nodeAffinity"];
+    node_affinity["preferredDuringSchedulingIgnoredDuringExecution"] =
+        json!([{ "weight": 100, "preference": { "matchExpressions": [is_host_node] } }]);
+}
+
+/// Returns an assumption if the service uses Docker Desktop's name for the host without defining
+/// that name in `extra_hosts`.
+fn assumed_docker_desktop(service: &Object, life: &Life, pod_spec: &Value) -> Option<Assumption> {
+    let uses_host_name = life.wiring.host_names.iter().any(|name| name == HOST_NAME);
+    if !uses_host_name || life.wiring.hosts.contains_key(HOST_NAME) {
         return None;
     }
-    let text_of_record = format!(
+
+    let message = format!(
         "{} uses {HOST_NAME}, which only Docker Desktop resolves; on Linux add `extra_hosts: \
          [{HOST_NAME}:host-gateway]`",
         service.subject()
     );
-    let record =
-        Assumption::new(Kind::Interpreted, Effect::Helps, "Docker Desktop", text_of_record);
-    let is_redis = crate::manifest::mentions_redis(text(template, "/spec/containers/0/image"));
-    Some(if is_redis { record } else { record.in_application() })
+    let assumption = Assumption::new(Kind::Interpreted, Effect::Helps, "Docker Desktop", message);
+    Some(if runs_redis(pod_spec) { assumption } else { assumption.in_application() })
+}
+
+/// Returns an assumption if an address in the project is taken to be that of the Docker host.
+pub(super) fn assumed_host(service: &Object) -> Option<Assumption> {
+    let host = service.life()?.wiring.assumed_host?;
+    Some(host.assumption())
+}
+
+/// Returns an assumption if the service has a `user` other than root and a writable bind mount. The
+/// owner of the mounted path on the user's host is unknown.
+pub(super) fn assumed_owner(store: &Store, service: &Object) -> Option<Assumption> {
+    if !service.is_of_compose() {
+        return None;
+    }
+
+    let pod_spec = &service.json["spec"]["template"]["spec"];
+    let user = pod_spec["securityContext"]["runAsUser"].as_u64().filter(|user| *user != 0)?;
+    let path = list(pod_spec, "/containers/0/volumeMounts")
+        .iter()
+        .filter(|mount| mount["readOnly"] != true)
+        .find_map(|mount| bind_mount_source(store, service, mount))?;
+
+    let subject = format!("that user {user} may write to {path}");
+    let message = format!(
+        "{} runs as user {user} and may write to {path} here; on your host that depends on its \
+         owner",
+        service.subject()
+    );
+    let assumption = Assumption::new(Kind::Interpreted, Effect::Helps, subject, message);
+    Some(if runs_redis(pod_spec) { assumption } else { assumption.in_application() })
+}
+
+/// Returns the path in the project that a bind mount names. The service gets a copy of that path
+/// through a ConfigMap. `None` for other mounts.
+fn bind_mount_source(store: &Store, service: &Object, mount: &Value) -> Option<String> {
+    let volume = list(&service.json, "/spec/template/spec/volumes")
+        .iter()
+        .find(|volume| volume["name"] == mount["name"])?;
+    let config_map =
+        store.get(&key_of("ConfigMap", service.namespace(), text(volume, "/configMap/name")))?;
+
+    match config_map["metadata"]["annotations"][BOUND_PATH].as_str()? {
+        "" => Some(".".to_owned()),
+        path => Some(path.to_owned()),
+    }
+}
+
+fn runs_redis(pod_spec: &Value) -> bool {
+    mentions_redis(text(pod_spec, "/containers/0/image"))
 }

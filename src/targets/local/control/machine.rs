@@ -1,17 +1,20 @@
-//! What this machine has, as its virtual nodes report it.
+//! Measures the CPU and memory of this machine, which its virtual nodes report as their own.
 
 use std::{fs, thread};
 
-/// What a node can give of `cpu` (cores), `memory` (bytes); `None` for anything else.
+/// Returns a node's allocatable `cpu` in cores or `memory` in bytes. `None` for other resources, or
+/// if the amount cannot be read.
 pub(super) fn allocatable(resource: &str) -> Option<u64> {
     match resource {
         "cpu" => {
-            thread::available_parallelism().ok().and_then(|cores| u64::try_from(cores.get()).ok())
+            let cores = thread::available_parallelism().ok()?;
+            u64::try_from(cores.get()).ok()
         }
         "memory" => {
-            let text = fs::read_to_string("/proc/meminfo").ok()?;
-            let line = text.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-            line.split_whitespace().next()?.parse::<u64>().ok().map(|kibibytes| kibibytes * 1024)
+            let meminfo = fs::read_to_string("/proc/meminfo").ok()?;
+            let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+            let kibibytes: u64 = total.split_whitespace().next()?.parse().ok()?;
+            Some(kibibytes * 1024)
         }
         _ => None,
     }

@@ -1,9 +1,11 @@
-//! How a new manifest, or a patch, changes what is there.
+//! Merges a new manifest or a patch into a live object.
 
+use super::json::map_mut;
 use serde_json::{Map, Value};
 
-/// By which fields the entries of a list are distinguished; other lists are replaced as a whole.
-const KEYS: &[(&str, &[&str])] = &[
+/// The lists that are merged entry by entry, each with the fields that identify an entry. Other
+/// lists are replaced as a whole.
+const MERGE_KEYS: &[(&str, &[&str])] = &[
     ("containers", &["name"]),
     ("initContainers", &["name"]),
     ("ephemeralContainers", &["name"]),
@@ -22,81 +24,111 @@ const KEYS: &[(&str, &[&str])] = &[
     ("conditions", &["type"]),
 ];
 
-/// Server-side apply by one manager: what it no longer says goes, what it says comes, what others
-/// added stays.
-pub(super) fn apply(live: &Value, before: &Value, now: &Value) -> Value {
-    node("", Some(live), Some(before), now)
+/// Merges as server-side apply does for a single field manager.
+///
+/// Fields of `manifest` are set. Fields that only `last_applied` has are removed. Fields that
+/// others added to `live` stay.
+pub(super) fn apply(live: &Value, last_applied: &Value, manifest: &Value) -> Value {
+    merge_value("", Some(live), Some(last_applied), manifest)
 }
 
-fn node(name: &str, live: Option<&Value>, before: Option<&Value>, now: &Value) -> Value {
-    match now {
-        Value::Object(now) => {
-            let empty = Map::new();
-            let live = live.and_then(Value::as_object).unwrap_or(&empty);
-            let before = before.and_then(Value::as_object);
-            let mut merged = live.clone();
-            merged.retain(|field, _| {
-                now.contains_key(field) || before.is_none_or(|before| !before.contains_key(field))
-            });
-            for (field, value) in now {
-                merged.insert(
-                    field.clone(),
-                    node(
-                        field,
-                        live.get(field),
-                        before.and_then(|before| before.get(field)),
-                        value,
-                    ),
-                );
-            }
-            Value::Object(merged)
-        }
-        Value::Array(now) => {
-            entries(name, live.and_then(Value::as_array), before.and_then(Value::as_array), now)
-        }
-        other => other.clone(),
-    }
-}
-
-fn entries(
-    name: &str,
-    live: Option<&Vec<Value>>,
-    before: Option<&Vec<Value>>,
-    now: &[Value],
+/// `field_name` is the field that holds the value, or empty for the root and for list entries.
+fn merge_value(
+    field_name: &str,
+    live: Option<&Value>,
+    last_applied: Option<&Value>,
+    desired: &Value,
 ) -> Value {
-    let Some(keys) = KEYS
-        .iter()
-        .find(|(list, keys)| *list == name && now.iter().all(|entry| entry.get(keys[0]).is_some()))
-        .map(|(_, keys)| *keys)
-    else {
-        return Value::Array(now.to_vec());
-    };
-    let same =
-        |one: &Value, other: &Value| keys.iter().all(|key| field(one, key) == field(other, key));
-    let find = |list: Option<&Vec<Value>>, entry: &Value| {
-        list.and_then(|list| list.iter().find(|other| same(other, entry)).cloned())
-    };
-    let mut merged: Vec<Value> = now
-        .iter()
-        .map(|entry| node("", find(live, entry).as_ref(), find(before, entry).as_ref(), entry))
-        .collect();
-    if name == "volumes" {
-        // As with `kubectl apply`, a volume has only the source that is written, and not the
-        // `emptyDir` that it got by default.
-        for (volume, written) in merged.iter_mut().zip(now) {
-            super::json::map_mut(volume).retain(|field, _| written.get(field).is_some());
+    match desired {
+        Value::Object(desired) => {
+            let live = live.and_then(Value::as_object);
+            let last_applied = last_applied.and_then(Value::as_object);
+            Value::Object(merge_object(live, last_applied, desired))
         }
+        Value::Array(desired) => {
+            Value::Array(merge_list(field_name, entries(live), entries(last_applied), desired))
+        }
+        scalar => scalar.clone(),
     }
-    for entry in live.into_iter().flatten() {
-        // What another manager put there stays.
-        if !now.iter().any(|other| same(other, entry)) && find(before, entry).is_none() {
+}
+
+fn merge_object(
+    live: Option<&Map<String, Value>>,
+    last_applied: Option<&Map<String, Value>>,
+    desired: &Map<String, Value>,
+) -> Map<String, Value> {
+    let mut merged = live.cloned().unwrap_or_default();
+    if let Some(last_applied) = last_applied {
+        merged.retain(|field, _| desired.contains_key(field) || !last_applied.contains_key(field));
+    }
+
+    for (field, value) in desired {
+        let live_value = live.and_then(|live| live.get(field));
+        let last_value = last_applied.and_then(|last_applied| last_applied.get(field));
+        merged.insert(field.clone(), merge_value(field, live_value, last_value, value));
+    }
+    merged
+}
+
+fn merge_list(
+    list_name: &str,
+    live: &[Value],
+    last_applied: &[Value],
+    desired: &[Value],
+) -> Vec<Value> {
+    let Some(keys) = merge_keys(list_name, desired) else { return desired.to_vec() };
+
+    let mut merged = Vec::new();
+    for entry in desired {
+        let live_entry = find_entry(live, entry, keys);
+        let last_entry = find_entry(last_applied, entry, keys);
+        let mut merged_entry = merge_value("", live_entry, last_entry, entry);
+        if list_name == "volumes" {
+            // As with `kubectl apply`, a volume has only the source that the manifest gives, and
+            // not the `emptyDir` that it got by default.
+            map_mut(&mut merged_entry).retain(|field, _| entry.get(field).is_some());
+        }
+        merged.push(merged_entry);
+    }
+
+    // Entries that another manager added stay.
+    for entry in live {
+        let is_ours = find_entry(desired, entry, keys).is_some()
+            || find_entry(last_applied, entry, keys).is_some();
+        if !is_ours {
             merged.push(entry.clone());
         }
     }
-    Value::Array(merged)
+    merged
 }
 
-fn field(entry: &Value, key: &str) -> Option<String> {
+/// Returns the entries of a list, and none for any other value.
+fn entries(list: Option<&Value>) -> &[Value] {
+    match list {
+        Some(Value::Array(entries)) => entries,
+        _ => &[],
+    }
+}
+
+/// Returns the fields that identify the entries of a list. `None` if the list is replaced as a
+/// whole.
+fn merge_keys(list_name: &str, entries: &[Value]) -> Option<&'static [&'static str]> {
+    for &(name, keys) in MERGE_KEYS {
+        // The first key tells the `ports` of a Service from those of a container.
+        if name == list_name && entries.iter().all(|entry| entry.get(keys[0]).is_some()) {
+            return Some(keys);
+        }
+    }
+    None
+}
+
+/// Returns the entry of `list` that has the same values as `entry` for all `keys`.
+fn find_entry<'a>(list: &'a [Value], entry: &Value, keys: &[&str]) -> Option<&'a Value> {
+    list.iter().find(|other| keys.iter().all(|key| key_value(other, key) == key_value(entry, key)))
+}
+
+/// Returns the value of a merge key as JSON text. A missing `protocol` counts as TCP.
+fn key_value(entry: &Value, key: &str) -> Option<String> {
     match entry.get(key) {
         Some(value) => Some(value.to_string()),
         None if key == "protocol" => Some("\"TCP\"".to_owned()),
@@ -104,18 +136,19 @@ fn field(entry: &Value, key: &str) -> Option<String> {
     }
 }
 
-/// A JSON merge patch (RFC 7396).
-pub(super) fn patch(target: &mut Value, patch: &Value) {
-    let Value::Object(patch) = patch else {
-        *target = patch.clone();
+/// Applies a JSON merge patch (RFC 7396).
+pub(super) fn patch(target: &mut Value, changes: &Value) {
+    let Value::Object(changed_fields) = changes else {
+        *target = changes.clone();
         return;
     };
-    let map = super::json::map_mut(target);
-    for (field, value) in patch {
+
+    let fields = map_mut(target);
+    for (field, value) in changed_fields {
         if value.is_null() {
-            map.shift_remove(field);
+            fields.shift_remove(field);
         } else {
-            self::patch(map.entry(field.clone()).or_insert(Value::Null), value);
+            patch(fields.entry(field.clone()).or_insert(Value::Null), value);
         }
     }
 }

@@ -41,7 +41,7 @@ pub use options::{DISK, LOCAL_PATH, LocalOptions};
 use std::sync::Arc;
 use tokio::{sync::Mutex, task::JoinSet};
 
-/// A cluster of its own on this machine; only within the node that `local::node` enters.
+/// A private cluster on this machine. It works only inside the node that `local::node` enters.
 pub struct LocalTarget {
     cluster: Arc<Cluster>,
     kubelets: Arc<Kubelets>,
@@ -62,7 +62,7 @@ impl LocalTarget {
 }
 
 impl Drop for LocalTarget {
-    /// A net under `down`: what it leaves goes with the node.
+    /// Kills the pods in case `down` was not called. Anything left is removed with the node.
     fn drop(&mut self) {
         self.kubelets.kill();
     }

@@ -1,4 +1,4 @@
-//! Which of the cluster's nodes have power, and since when the others are silent.
+//! Tracks which nodes of the cluster are powered on, and since when the others are off.
 
 use std::{
     collections::BTreeMap,
@@ -7,46 +7,57 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// A node that no fault reaches: the client pods run there.
+/// The node that runs the client pods. No fault affects it.
 pub(super) const OBSERVER: &str = "observer";
 
-/// The power of each node.
+/// The power state of each node, by its name.
 #[derive(Debug, Default)]
-pub(super) struct Nodes(Mutex<BTreeMap<String, Option<Instant>>>);
+pub(super) struct Nodes(Mutex<BTreeMap<String, NodePowerState>>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum NodePowerState {
+    On,
+    OffSince(Instant),
+}
 
 impl Nodes {
-    /// All of them running.
+    /// Starts with all nodes powered on.
     pub(super) fn new(names: impl IntoIterator<Item = String>) -> Self {
-        Self(Mutex::new(names.into_iter().map(|name| (name, None)).collect()))
+        Self(Mutex::new(names.into_iter().map(|name| (name, NodePowerState::On)).collect()))
     }
 
-    /// Whether there is such a node.
+    /// Whether the node exists.
     pub(super) fn has(&self, name: &str) -> bool {
         self.lock().contains_key(name)
     }
 
-    /// Whether it is there and has power.
+    /// Whether the node exists and is powered on.
     pub(super) fn is_up(&self, name: &str) -> bool {
-        self.lock().get(name).is_some_and(Option::is_none)
+        self.lock().get(name) == Some(&NodePowerState::On)
     }
 
-    /// Takes or gives power; whether that changed anything.
+    /// Powers the node on or off. Returns whether its state changed.
     pub(super) fn set_power(&self, name: &str, on: bool) -> bool {
-        match self.lock().get_mut(name) {
-            Some(state) if state.is_none() != on => {
-                *state = if on { None } else { Some(Instant::now()) };
-                true
-            }
-            _ => false,
+        let mut states = self.lock();
+        let Some(state) = states.get_mut(name) else { return false };
+        let was_on = *state == NodePowerState::On;
+        if was_on == on {
+            return false;
+        }
+
+        *state = if on { NodePowerState::On } else { NodePowerState::OffSince(Instant::now()) };
+        true
+    }
+
+    /// Returns how long the node has been off. `None` if it is on or does not exist.
+    pub(super) fn silent_for(&self, name: &str) -> Option<Duration> {
+        match self.lock().get(name)? {
+            NodePowerState::On => None,
+            NodePowerState::OffSince(since) => Some(since.elapsed()),
         }
     }
 
-    /// How long the node has been without power; `None` while it has it.
-    pub(super) fn silent_for(&self, name: &str) -> Option<Duration> {
-        self.lock().get(name).copied().flatten().map(|since| since.elapsed())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Option<Instant>>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, NodePowerState>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

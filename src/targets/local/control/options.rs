@@ -1,32 +1,33 @@
-//! How a local cluster is made.
+//! The settings of a local cluster.
 
 pub use crate::manifest::{DISK, LOCAL_PATH};
 use crate::targets::{DEFAULT_CLASS, image::Programs};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// How the cluster is made; the default is two nodes with Kubernetes' own times and kind's storage.
+/// The settings of a local cluster. The default is two nodes, with the timeouts of Kubernetes and
+/// the storage class of kind.
 #[derive(Clone, Debug)]
 pub struct LocalOptions {
-    /// A name for directories, namespaces and logs; unique among the clusters of a process.
+    /// The name used for directories, namespaces and logs. It must be unique within a process.
     pub name: String,
-    /// How many nodes, `node-1` and so on.
+    /// The number of nodes. They are named `node-1`, `node-2` and so on.
     pub nodes: usize,
-    /// StorageClass objects that are there from the beginning.
+    /// The StorageClass objects that the cluster starts with.
     pub classes: Vec<Value>,
-    /// How long a node may be silent before it is NotReady (`node-monitor-grace-period`).
+    /// How long a node may be unreachable before it is NotReady (`node-monitor-grace-period`).
     pub monitor_grace: Duration,
-    /// How long pods bear an unreachable node (`default-unreachable-toleration-seconds`).
+    /// How long pods tolerate an unreachable node (`default-unreachable-toleration-seconds`).
     pub toleration: Duration,
-    /// How often kubelets look whether an emptyDir is too large; every sixth time they renew files
-    /// of ConfigMaps and Secrets.
+    /// How often kubelets check whether an emptyDir is too large. Every sixth time, they also
+    /// refresh the files of ConfigMaps and Secrets.
     pub upkeep: Duration,
-    /// What stands for images.
+    /// The programs that run for container images.
     pub programs: Programs,
 }
 
 impl LocalOptions {
-    /// The default cluster under this name.
+    /// Returns the default settings for a cluster of this name.
     #[must_use]
     pub fn named(name: impl Into<String>, programs: Programs) -> Self {
         Self {
@@ -40,8 +41,8 @@ impl LocalOptions {
         }
     }
 
-    /// The class `standard` as kind has it: the default, bound to the node of the first consumer,
-    /// not expandable.
+    /// Returns kind's default StorageClass, `standard`. Its volumes are bound to the node of their
+    /// first consumer and cannot be expanded.
     #[must_use]
     pub fn standard() -> Value {
         let mut class = Self::class("standard", LOCAL_PATH, &json!({}));
@@ -49,13 +50,17 @@ impl LocalOptions {
         class
     }
 
-    /// A further class: its volumes are made when the first pod needs them, and go with their
-    /// claim.
+    /// Returns a StorageClass whose volumes are created when the first pod needs them, and deleted
+    /// with their claim.
     #[must_use]
     pub fn class(name: &str, provisioner: &str, parameters: &Value) -> Value {
         let mut class = json!({
-            "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": name }, "provisioner": provisioner,
-            "reclaimPolicy": "Delete", "volumeBindingMode": "WaitForFirstConsumer"
+            "apiVersion": "storage.k8s.io/v1",
+            "kind": "StorageClass",
+            "metadata": { "name": name },
+            "provisioner": provisioner,
+            "reclaimPolicy": "Delete",
+            "volumeBindingMode": "WaitForFirstConsumer"
         });
         if parameters.as_object().is_some_and(|parameters| !parameters.is_empty()) {
             class["parameters"] = parameters.clone();

@@ -1,4 +1,5 @@
-//! What the network must know of the objects: rules for ClusterIPs, names for the resolver.
+//! Derives the network's configuration from the objects of the cluster: the forwarding rules for
+//! ClusterIPs, as kube-proxy does, and the records for the DNS server.
 
 use super::{
     super::runtime::{Names, ServiceRule},
@@ -14,194 +15,229 @@ use std::{
     sync::Arc,
 };
 
+/// The DNS zone of Services.
 const ZONE: &str = "svc.cluster.local";
 
-/// An endpoint of a Service for one port.
-struct Endpoint {
+/// One address behind a Service.
+struct ServiceEndpoint {
     address: Ipv4Addr,
     hostname: Option<String>,
-    ready: bool,
-    /// On its way out, but it still answers.
-    lingering: bool,
-    /// Port name → number.
+    is_ready: bool,
+    /// Whether the pod is terminating but still serving.
+    is_draining: bool,
+    /// The port numbers, by port name.
     ports: BTreeMap<String, u16>,
 }
 
-/// Rules and names as they should be now.
+impl ServiceEndpoint {
+    /// Returns the address and number of the named port. `None` if the endpoint lacks that port.
+    fn target(&self, port_name: &str) -> Option<(Ipv4Addr, u16)> {
+        let port = self.ports.get(port_name)?;
+        Some((self.address, *port))
+    }
+}
+
+/// Returns the forwarding rules and DNS records for the current objects.
 pub(super) fn desired(store: &Store) -> (Vec<ServiceRule>, Names) {
     let mut rules = Vec::new();
     let mut names = Names::default();
+
     let slices = store.list("EndpointSlice", None);
     for service in store.list("Service", None) {
-        let endpoints = endpoints(&service, &slices);
-        let address: Option<Ipv4Addr> = text(&service, "/spec/clusterIP").parse().ok();
-        if let Some(address) = address {
-            rules.extend(
-                list(&service, "/spec/ports")
-                    .iter()
-                    .filter_map(|port| rule(&service, address, port, &endpoints)),
-            );
+        let endpoints = service_endpoints(&service, &slices);
+        let cluster_ip: Option<Ipv4Addr> = text(&service, "/spec/clusterIP").parse().ok();
+        if let Some(cluster_ip) = cluster_ip {
+            for port in list(&service, "/spec/ports") {
+                rules.extend(forwarding_rule(&service, cluster_ip, port, &endpoints));
+            }
         }
-        name(&service, address, &endpoints, &mut names);
+        add_service_records(&service, cluster_ip, &endpoints, &mut names);
     }
+
     for pod in store.list("Pod", None) {
-        if let Ok(address) = text(&pod, "/status/podIP").parse::<Ipv4Addr>() {
-            names.addresses.insert(
-                format!(
-                    "{}.{}.pod.cluster.local",
-                    dashed(address),
-                    text(&pod, "/metadata/namespace")
-                ),
-                vec![address],
-            );
-        }
-        add_host(&pod, &mut rules, &mut names);
+        add_pod_record(&pod, &mut names);
+        add_compose_host(&pod, &mut rules, &mut names);
     }
     (rules, names)
 }
 
-/// The addresses that Compose containers take as their host's.
+/// Returns the addresses that Compose containers take to be those of their Docker host.
 pub(super) fn host_addresses(store: &Store) -> BTreeSet<Ipv4Addr> {
     let mut addresses = BTreeSet::new();
     for pod in store.list("Pod", None) {
-        addresses.extend(
-            life::of(&pod).and_then(|life| life.wiring.assumed_host).map(|host| host.address),
-        );
+        if let Some(life) = life::of(&pod)
+            && let Some(host) = life.wiring.assumed_host
+        {
+            addresses.insert(host.address);
+        }
     }
     addresses
 }
 
-/// The names of the host that a Compose container uses, and the ports of the host that lead to it
-/// while it runs.
-fn add_host(pod: &Value, rules: &mut Vec<ServiceRule>, names: &mut Names) {
+/// Adds the names by which a Compose container reaches the Docker host. While the container runs,
+/// also forwards its published ports from the host to it.
+fn add_compose_host(pod: &Value, rules: &mut Vec<ServiceRule>, names: &mut Names) {
     let Some(life) = life::of(pod) else { return };
     for name in life.wiring.host_names {
         names.addresses.insert(name, vec![HOST_GATEWAY]);
     }
 
-    let Ok(address) = text(pod, "/status/podIP").parse::<Ipv4Addr>() else { return };
+    let Ok(pod_ip) = text(pod, "/status/podIP").parse::<Ipv4Addr>() else { return };
     if !ContainerStatus::only(pod).is_running() {
         return;
     }
-    let mut hosts = BTreeSet::from([HOST_GATEWAY]);
-    hosts.extend(life.wiring.assumed_host.map(|host| host.address));
-    for (port, target) in life.wiring.published {
-        for host in &hosts {
+
+    let mut host_ips = BTreeSet::from([HOST_GATEWAY]);
+    if let Some(host) = life.wiring.assumed_host {
+        host_ips.insert(host.address);
+    }
+    for (host_port, container_port) in life.wiring.published {
+        for host_ip in &host_ips {
             rules.push(ServiceRule {
-                address: Some(*host),
-                port,
-                endpoints: vec![(address, target)],
+                address: Some(*host_ip),
+                port: host_port,
+                endpoints: vec![(pod_ip, container_port)],
                 ..ServiceRule::default()
             });
         }
     }
 }
 
-fn endpoints(service: &Value, slices: &[Arc<Value>]) -> Vec<Endpoint> {
-    let mine = slices.iter().filter(|slice| {
-        slice["metadata"]["namespace"] == service["metadata"]["namespace"]
-            && slice["metadata"]["labels"]["kubernetes.io/service-name"]
-                == service["metadata"]["name"]
-    });
-    let mut found = Vec::new();
-    for slice in mine {
-        let ports: BTreeMap<String, u16> = list(slice, "/ports")
-            .iter()
-            .filter_map(|port| {
-                Some((text(port, "/name").to_owned(), u16::try_from(number(port, "/port")?).ok()?))
-            })
-            .collect();
-        for endpoint in list(slice, "/endpoints") {
-            let conditions = &endpoint["conditions"];
-            let hostname =
-                Some(text(endpoint, "/hostname").to_owned()).filter(|name| !name.is_empty());
-            for address in list(endpoint, "/addresses")
-                .iter()
-                .filter_map(|address| address.as_str()?.parse().ok())
-            {
-                found.push(Endpoint {
-                    address,
-                    hostname: hostname.clone(),
-                    ready: conditions["ready"] != false,
-                    lingering: conditions["serving"] == true && conditions["terminating"] == true,
-                    ports: ports.clone(),
-                });
-            }
+/// Returns the endpoints in the Service's EndpointSlices, sorted by address.
+fn service_endpoints(service: &Value, slices: &[Arc<Value>]) -> Vec<ServiceEndpoint> {
+    let mut endpoints = Vec::new();
+    for slice in slices {
+        if is_slice_of(slice, service) {
+            endpoints.extend(slice_endpoints(slice));
         }
     }
-    found.sort_by_key(|endpoint| endpoint.address);
-    found
+    endpoints.sort_by_key(|endpoint| endpoint.address);
+    endpoints
 }
 
-fn rule(
-    service: &Value,
-    address: Ipv4Addr,
-    port: &Value,
-    endpoints: &[Endpoint],
-) -> Option<ServiceRule> {
-    let name = text(port, "/name");
-    let target = |endpoint: &Endpoint| Some((endpoint.address, *endpoint.ports.get(name)?));
-    let mut targets: Vec<_> =
-        endpoints.iter().filter(|endpoint| endpoint.ready).filter_map(target).collect();
-    if targets.is_empty() {
-        // As kube-proxy: rather one that is on its way out than none.
-        targets =
-            endpoints.iter().filter(|endpoint| endpoint.lingering).filter_map(target).collect();
+fn is_slice_of(slice: &Value, service: &Value) -> bool {
+    slice["metadata"]["namespace"] == service["metadata"]["namespace"]
+        && slice["metadata"]["labels"]["kubernetes.io/service-name"] == service["metadata"]["name"]
+}
+
+fn slice_endpoints(slice: &Value) -> Vec<ServiceEndpoint> {
+    let mut ports = BTreeMap::new();
+    for port in list(slice, "/ports") {
+        if let Some(number) = port_number(port) {
+            ports.insert(text(port, "/name").to_owned(), number);
+        }
     }
+
+    let mut endpoints = Vec::new();
+    for endpoint in list(slice, "/endpoints") {
+        let conditions = &endpoint["conditions"];
+        let hostname = endpoint["hostname"].as_str().filter(|name| !name.is_empty());
+        let addresses =
+            list(endpoint, "/addresses").iter().filter_map(|ip| ip.as_str()?.parse().ok());
+        for address in addresses {
+            endpoints.push(ServiceEndpoint {
+                address,
+                hostname: hostname.map(str::to_owned),
+                is_ready: conditions["ready"] != false,
+                is_draining: conditions["serving"] == true && conditions["terminating"] == true,
+                ports: ports.clone(),
+            });
+        }
+    }
+    endpoints
+}
+
+/// Returns the rule for one port of a Service. `None` if the port has no valid number.
+fn forwarding_rule(
+    service: &Value,
+    cluster_ip: Ipv4Addr,
+    port: &Value,
+    endpoints: &[ServiceEndpoint],
+) -> Option<ServiceRule> {
+    let port_name = text(port, "/name");
+    let ready = endpoints.iter().filter(|endpoint| endpoint.is_ready);
+    let mut targets: Vec<_> = ready.filter_map(|endpoint| endpoint.target(port_name)).collect();
+    if targets.is_empty() {
+        // Like kube-proxy, fall back to terminating endpoints that still serve.
+        let draining = endpoints.iter().filter(|endpoint| endpoint.is_draining);
+        targets = draining.filter_map(|endpoint| endpoint.target(port_name)).collect();
+    }
+
     Some(ServiceRule {
-        address: Some(address),
-        port: u16::try_from(number(port, "/port")?).ok()?,
+        address: Some(cluster_ip),
+        port: port_number(port)?,
         udp: port["protocol"] == "UDP",
         endpoints: targets,
         client_affinity: service["spec"]["sessionAffinity"] == "ClientIP",
     })
 }
 
-fn name(service: &Value, address: Option<Ipv4Addr>, endpoints: &[Endpoint], names: &mut Names) {
-    let base = format!(
-        "{}.{}.{ZONE}",
-        text(service, "/metadata/name"),
-        text(service, "/metadata/namespace")
-    )
-    .to_lowercase();
+/// Adds the DNS records of a Service and its ready endpoints. `cluster_ip` is `None` for a headless
+/// Service.
+fn add_service_records(
+    service: &Value,
+    cluster_ip: Option<Ipv4Addr>,
+    endpoints: &[ServiceEndpoint],
+    names: &mut Names,
+) {
+    let name = text(service, "/metadata/name");
+    let namespace = text(service, "/metadata/namespace");
+    let domain = format!("{name}.{namespace}.{ZONE}").to_lowercase();
+
     if service["spec"]["type"] == "ExternalName" {
-        names
-            .aliases
-            .insert(base, text(service, "/spec/externalName").trim_end_matches('.').to_lowercase());
+        let external_name = text(service, "/spec/externalName").trim_end_matches('.');
+        names.aliases.insert(domain, external_name.to_lowercase());
         return;
     }
-    let srv = |port: &str, protocol: &str| format!("_{port}._{}.{base}", protocol.to_lowercase());
-    if let Some(address) = address {
-        names.addresses.insert(base.clone(), vec![address]);
-        for port in
-            list(service, "/spec/ports").iter().filter(|port| !text(port, "/name").is_empty())
-        {
-            let number =
-                number(port, "/port").and_then(|port| u16::try_from(port).ok()).unwrap_or(0);
-            names.services.insert(
-                srv(text(port, "/name"), text(port, "/protocol")),
-                vec![(number, base.clone())],
-            );
+
+    if let Some(cluster_ip) = cluster_ip {
+        names.addresses.insert(domain.clone(), vec![cluster_ip]);
+        let ports = list(service, "/spec/ports");
+        for port in ports.iter().filter(|port| !text(port, "/name").is_empty()) {
+            let srv = srv_name(text(port, "/name"), text(port, "/protocol"), &domain);
+            names.services.insert(srv, vec![(port_number(port).unwrap_or(0), domain.clone())]);
         }
     }
-    let ready = endpoints.iter().filter(|endpoint| endpoint.ready);
-    for endpoint in ready {
-        let host = endpoint.hostname.clone().unwrap_or_else(|| dashed(endpoint.address));
-        let own = format!("{host}.{base}").to_lowercase();
-        names.addresses.entry(own.clone()).or_default().push(endpoint.address);
-        if address.is_none() {
-            names.addresses.entry(base.clone()).or_default().push(endpoint.address);
-            for (port, number) in endpoint.ports.iter().filter(|(port, _)| !port.is_empty()) {
-                let protocol = list(service, "/spec/ports")
-                    .iter()
-                    .find(|other| text(other, "/name") == port)
-                    .map_or("TCP", |other| text(other, "/protocol"));
-                names.services.entry(srv(port, protocol)).or_default().push((*number, own.clone()));
+
+    for endpoint in endpoints.iter().filter(|endpoint| endpoint.is_ready) {
+        let hostname = endpoint.hostname.clone().unwrap_or_else(|| dashed(endpoint.address));
+        let endpoint_domain = format!("{hostname}.{domain}").to_lowercase();
+        names.addresses.entry(endpoint_domain.clone()).or_default().push(endpoint.address);
+
+        // The records of a headless Service point straight at its endpoints.
+        if cluster_ip.is_none() {
+            names.addresses.entry(domain.clone()).or_default().push(endpoint.address);
+            for (port_name, number) in endpoint.ports.iter().filter(|(name, _)| !name.is_empty()) {
+                let srv = srv_name(port_name, port_protocol(service, port_name), &domain);
+                names.services.entry(srv).or_default().push((*number, endpoint_domain.clone()));
             }
         }
     }
 }
 
+fn add_pod_record(pod: &Value, names: &mut Names) {
+    let Ok(pod_ip) = text(pod, "/status/podIP").parse::<Ipv4Addr>() else { return };
+    let namespace = text(pod, "/metadata/namespace");
+    let domain = format!("{}.{namespace}.pod.cluster.local", dashed(pod_ip));
+    names.addresses.insert(domain, vec![pod_ip]);
+}
+
+fn srv_name(port_name: &str, protocol: &str, domain: &str) -> String {
+    format!("_{port_name}._{}.{domain}", protocol.to_lowercase())
+}
+
+fn port_protocol<'a>(service: &'a Value, port_name: &str) -> &'a str {
+    list(service, "/spec/ports")
+        .iter()
+        .find(|port| text(port, "/name") == port_name)
+        .map_or("TCP", |port| text(port, "/protocol"))
+}
+
+fn port_number(port: &Value) -> Option<u16> {
+    u16::try_from(number(port, "/port")?).ok()
+}
+
+/// Writes an address as a DNS label, such as `10-244-0-2`.
 fn dashed(address: Ipv4Addr) -> String {
     address.to_string().replace('.', "-")
 }

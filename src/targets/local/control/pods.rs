@@ -1,4 +1,4 @@
-//! Makes, judges and deletes pods: what several controllers need of them.
+//! Creates, inspects and deletes pods, for the API server and the controllers.
 
 use super::{
     admission,
@@ -12,12 +12,17 @@ use crate::manifest::{Quantity, defaults};
 use serde_json::{Value, json};
 use std::{sync::Arc, time::Duration};
 
-/// Whether the pod neither ended nor is being deleted.
+/// Kubernetes' default for `terminationGracePeriodSeconds`.
+const DEFAULT_GRACE_SECONDS: u64 = 30;
+/// The longest part of an owner's name that a generated name keeps.
+const MAX_NAME_PREFIX: usize = 58;
+
+/// Whether the pod is neither finished nor being deleted.
 pub(super) fn is_active(pod: &Value) -> bool {
     !is_finished(pod) && !is_terminating(pod)
 }
 
-/// Whether the pod ended for good.
+/// Whether the pod has reached a final phase.
 pub(super) fn is_finished(pod: &Value) -> bool {
     matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")
 }
@@ -27,34 +32,41 @@ pub(super) fn is_terminating(pod: &Value) -> bool {
     json::has(pod, "/metadata/deletionTimestamp")
 }
 
-/// Whether the pod's Ready condition holds.
+/// Whether the pod's Ready condition is true.
 pub(super) fn is_ready(pod: &Value) -> bool {
     holds(pod, "Ready")
 }
 
-/// Whether the pod has been ready for `seconds`; else, if it is ready, how long is missing.
-pub(super) fn is_available(pod: &Value, seconds: i64) -> Result<bool, Duration> {
+/// Whether the pod has been ready for at least `min_ready_seconds`. If it is ready but not yet for
+/// that long, the error is the remaining time.
+pub(super) fn is_available(pod: &Value, min_ready_seconds: i64) -> Result<bool, Duration> {
     if !is_ready(pod) {
         return Ok(false);
     }
-    let needed = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
-    let so_far = json::condition(pod, "Ready")
+
+    let required = Duration::from_secs(u64::try_from(min_ready_seconds).unwrap_or(0));
+    let ready_for = json::condition(pod, "Ready")
         .map(|ready| clock::since(&ready["lastTransitionTime"]))
         .unwrap_or_default();
-    if so_far >= needed { Ok(true) } else { Err(needed.saturating_sub(so_far)) }
+    if ready_for >= required { Ok(true) } else { Err(required.saturating_sub(ready_for)) }
 }
 
-/// The pods that `owner` controls.
+/// Returns the pods that `owner` controls.
 pub(super) fn of(store: &Store, owner: &Value) -> Vec<Arc<Value>> {
     let pods = store.list("Pod", Some(text(owner, "/metadata/namespace")));
     pods.into_iter().filter(|pod| json::is_controlled_by(pod, owner)).collect()
 }
 
-/// A pod from the template of its owner.
+/// Builds a pod from the template of its owner.
 pub(super) fn from_template(owner: &Value, template: &Value, name: &str) -> Value {
     let mut pod = json!({
-        "apiVersion": "v1", "kind": "Pod",
-        "metadata": { "name": name, "namespace": owner["metadata"]["namespace"], "ownerReferences": json::owner_reference(owner) },
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": name,
+            "namespace": owner["metadata"]["namespace"],
+            "ownerReferences": json::owner_reference(owner)
+        },
         "spec": template["spec"]
     });
     for field in ["labels", "annotations"] {
@@ -65,49 +77,45 @@ pub(super) fn from_template(owner: &Value, template: &Value, name: &str) -> Valu
     pod
 }
 
-/// The claim that a volume of the pod uses, if it uses one; that of an `ephemeral` volume lives
-/// with the pod.
+/// Returns the name of the claim behind a volume of the pod, if it has one. The claim of an
+/// `ephemeral` volume belongs to the pod and is named after it.
 pub(super) fn claim_name(pod: &Value, volume: &Value) -> Option<String> {
     if json::has(volume, "/ephemeral") {
-        return Some(format!("{}-{}", text(pod, "/metadata/name"), text(volume, "/name")));
+        Some(format!("{}-{}", text(pod, "/metadata/name"), text(volume, "/name")))
+    } else if json::has(volume, "/persistentVolumeClaim") {
+        Some(text(volume, "/persistentVolumeClaim/claimName").to_owned())
+    } else {
+        None
     }
-    json::has(volume, "/persistentVolumeClaim")
-        .then(|| text(volume, "/persistentVolumeClaim/claimName").to_owned())
 }
 
-/// A name for one of several pods of an owner.
+/// Returns a name for a new pod: the owner's name with a random suffix.
 pub(super) fn generated_name(owner: &Value) -> String {
-    let base: String = text(owner, "/metadata/name").chars().take(58).collect();
-    format!("{base}-{}", random::suffix())
+    let prefix: String = text(owner, "/metadata/name").chars().take(MAX_NAME_PREFIX).collect();
+    format!("{prefix}-{}", random::suffix())
 }
 
-/// Lets the pod in as the API server does: with its service account, default resources and default
-/// tolerations, if its namespace allows it.
+/// Creates a pod as the API server does. It gets a service account, default resources and default
+/// tolerations, and must pass the admission checks of its namespace.
 pub(super) fn create(
     store: &Store,
     mut pod: Value,
     toleration: Duration,
 ) -> Result<Arc<Value>, Refusal> {
-    let namespace = text(&pod, "/metadata/namespace").to_owned();
     defaults::fill(&mut pod);
-    default(&mut pod, "/spec/serviceAccountName", json!("default"));
-    let account = text(&pod, "/spec/serviceAccountName").to_owned();
-    pod["spec"]["serviceAccount"] = account.clone().into();
-    if store.get(&key_of("ServiceAccount", &namespace, &account)).is_none() {
-        let words = format!(
-            "error looking up service account {namespace}/{account}: serviceaccount {account:?} \
-             not found"
-        );
-        return Err(admission::forbidden(&pod, words));
-    }
-    let is_limited = !admission::is_client(&pod);
-    if is_limited {
+    assign_service_account(store, &mut pod)?;
+
+    // The limits of a namespace do not apply to the client pods that the tests add.
+    let limits_apply = !admission::is_client(&pod);
+    if limits_apply {
         limit_range::fill(store, &mut pod);
     }
     admission::check_new(&pod)?;
+
     tolerate_lost_nodes(&mut pod, toleration);
-    pod["status"] = json!({ "phase": "Pending", "qosClass": quality(&pod) });
-    if is_limited {
+    pod["status"] = json!({ "phase": "Pending", "qosClass": qos_class(&pod) });
+
+    if limits_apply {
         limit_range::check(store, &pod)?;
         pod_security::check(store, &pod)?;
         quota::check(store, &pod)?;
@@ -115,58 +123,91 @@ pub(super) fn create(
     store.create(pod)
 }
 
-/// Adds the default tolerations that the pod lacks.
-pub(super) fn tolerate_lost_nodes(pod: &mut Value, toleration: Duration) {
+/// Gives the pod the account `default` if it names none. Fails if the account does not exist.
+fn assign_service_account(store: &Store, pod: &mut Value) -> Result<(), Refusal> {
+    default(pod, "/spec/serviceAccountName", json!("default"));
+    let account = text(pod, "/spec/serviceAccountName").to_owned();
+    pod["spec"]["serviceAccount"] = account.clone().into();
+
+    let namespace = text(pod, "/metadata/namespace");
+    if store.get(&key_of("ServiceAccount", namespace, &account)).is_none() {
+        let message = format!(
+            "error looking up service account {namespace}/{account}: serviceaccount {account:?} \
+             not found"
+        );
+        return Err(admission::forbidden(pod, message));
+    }
+    Ok(())
+}
+
+/// Lets the pod tolerate a node that is not ready or unreachable for `duration`, unless it has such
+/// tolerations of its own.
+pub(super) fn tolerate_lost_nodes(pod: &mut Value, duration: Duration) {
     for key in ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"] {
         let taint = json!({ "key": key, "effect": "NoExecute" });
         if super::taint::tolerates(pod, &taint).is_none() {
-            let borne = json!({ "key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": toleration.as_secs() });
-            list_mut(entry(&mut pod["spec"], "tolerations")).push(borne);
+            let toleration = json!({
+                "key": key,
+                "operator": "Exists",
+                "effect": "NoExecute",
+                "tolerationSeconds": duration.as_secs()
+            });
+            list_mut(entry(&mut pod["spec"], "tolerations")).push(toleration);
         }
     }
 }
 
-/// Deletes a pod as the API server does: with grace while a kubelet has it, at once otherwise.
-pub(super) fn delete(store: &Store, pod: &Value, grace: Option<u64>) {
+/// Deletes a pod as the API server does: gracefully while a kubelet runs it, and otherwise at once.
+/// `grace_override` replaces the pod's own grace period, in seconds.
+pub(super) fn delete(store: &Store, pod: &Value, grace_override: Option<u64>) {
     let key = json::key(pod);
-    let own = number(pod, "/spec/terminationGracePeriodSeconds")
-        .and_then(|seconds| u64::try_from(seconds).ok())
-        .unwrap_or(30);
-    let scheduled = !text(pod, "/spec/nodeName").is_empty();
-    let grace = if scheduled && !is_finished(pod) { grace.unwrap_or(own) } else { 0 };
-    if grace == 0 {
+    let is_scheduled = !text(pod, "/spec/nodeName").is_empty();
+    let own_grace =
+        seconds_at(pod, "/spec/terminationGracePeriodSeconds").unwrap_or(DEFAULT_GRACE_SECONDS);
+    let grace = grace_override.unwrap_or(own_grace);
+
+    if !is_scheduled || is_finished(pod) || grace == 0 {
         store.remove(&key);
-        return;
+    } else {
+        store.update_uid(&key, &pod["metadata"]["uid"], |pod| mark_terminating(pod, grace));
     }
-    store.update_uid(&key, &pod["metadata"]["uid"], |pod| {
-        let before = number(pod, "/metadata/deletionGracePeriodSeconds")
-            .and_then(|seconds| u64::try_from(seconds).ok());
-        if before.is_none_or(|before| grace < before) {
-            pod["metadata"]["deletionTimestamp"] = clock::later(Duration::from_secs(grace));
-            pod["metadata"]["deletionGracePeriodSeconds"] = json!(grace);
-        }
-    });
 }
 
-/// `qosClass`.
-fn quality(pod: &Value) -> &'static str {
-    let containers =
-        ["/spec/containers", "/spec/initContainers"].into_iter().flat_map(|field| list(pod, field));
-    let amount = |value: &Value| Quantity::of(value).ok();
-    let mut any = false;
-    let mut guaranteed = true;
-    for container in containers {
-        let resources = &container["resources"];
-        for name in ["cpu", "memory"] {
-            let (request, limit) = (resources["requests"].get(name), resources["limits"].get(name));
-            any |= request.is_some() || limit.is_some();
-            guaranteed &= limit.is_some() && request.and_then(amount) == limit.and_then(amount);
+/// Starts the pod's grace period. A repeated deletion takes effect only if its period is shorter.
+fn mark_terminating(pod: &mut Value, grace_seconds: u64) {
+    let previous = seconds_at(pod, "/metadata/deletionGracePeriodSeconds");
+    if previous.is_none_or(|previous| grace_seconds < previous) {
+        pod["metadata"]["deletionTimestamp"] = clock::later(Duration::from_secs(grace_seconds));
+        pod["metadata"]["deletionGracePeriodSeconds"] = json!(grace_seconds);
+    }
+}
+
+/// Returns the number at a JSON pointer. `None` if it is missing or negative.
+fn seconds_at(pod: &Value, pointer: &str) -> Option<u64> {
+    u64::try_from(number(pod, pointer)?).ok()
+}
+
+/// Returns the pod's quality of service class, which follows from its requests and limits.
+fn qos_class(pod: &Value) -> &'static str {
+    let quantity = |value: &Value| Quantity::of(value).ok();
+    let mut sets_resources = false;
+    let mut all_requests_equal_limits = true;
+    for container in list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers")) {
+        for resource in ["cpu", "memory"] {
+            let request = container["resources"]["requests"].get(resource);
+            let limit = container["resources"]["limits"].get(resource);
+            sets_resources |= request.is_some() || limit.is_some();
+            all_requests_equal_limits &=
+                limit.is_some() && request.and_then(quantity) == limit.and_then(quantity);
         }
     }
-    match (any, guaranteed) {
-        (false, _) => "BestEffort",
-        (true, true) => "Guaranteed",
-        (true, false) => "Burstable",
+
+    if !sets_resources {
+        "BestEffort"
+    } else if all_requests_equal_limits {
+        "Guaranteed"
+    } else {
+        "Burstable"
     }
 }
 

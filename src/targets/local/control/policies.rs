@@ -1,4 +1,4 @@
-//! Turns what NetworkPolicies allow into the addresses and ports of the pods that run.
+//! Translates NetworkPolicies into the addresses and ports that the network allows for each pod.
 
 use super::{
     super::runtime::{Allowed, Block, Direction, Isolation, Network, Peers, Ports},
@@ -10,10 +10,27 @@ use crate::manifest::network_policy::{NAME_SERVER, Pod, port_ranges, protocol};
 use serde_json::Value;
 use std::{collections::BTreeSet, net::Ipv4Addr, sync::Arc};
 
-/// The pods that have an address.
-struct Members<'a>(Vec<(Ipv4Addr, Pod<'a>)>);
+/// A pod that has an IP address.
+struct AddressedPod<'a> {
+    address: Ipv4Addr,
+    pod: Pod<'a>,
+}
 
-/// What the network must drop; nothing where no policy selects a pod that has an address.
+impl<'a> AddressedPod<'a> {
+    fn new(address: Ipv4Addr, object: &'a Value, namespaces: &'a [Arc<Value>]) -> Self {
+        let namespace = text(object, "/metadata/namespace");
+        let namespace_labels = namespaces
+            .iter()
+            .find(|candidate| text(candidate, "/metadata/name") == namespace)
+            .map(|namespace_object| labels(namespace_object));
+        let pod =
+            Pod { namespace, labels: labels(object), namespace_labels, spec: &object["spec"] };
+        Self { address, pod }
+    }
+}
+
+/// Returns the allowed traffic for each pod and direction that a policy isolates. Pods without an
+/// address are left out.
 pub(super) fn desired(store: &Store) -> Vec<Isolation> {
     let policies = store.list("NetworkPolicy", None);
     if policies.is_empty() {
@@ -21,87 +38,116 @@ pub(super) fn desired(store: &Store) -> Vec<Isolation> {
     }
     let pods = store.list("Pod", None);
     let namespaces = store.list("Namespace", None);
-    let members = Members::of(&pods, &namespaces);
+    let members = network_members(&pods, &namespaces);
+
     let mut isolations = Vec::new();
-    for (address, pod) in &members.0 {
+    for member in &members {
         for direction in Direction::BOTH {
-            let isolating: Vec<_> =
-                policies.iter().filter(|policy| pod.is_isolated_by(policy, direction)).collect();
-            if isolating.is_empty() {
-                continue;
-            }
-            let rules = isolating.into_iter().flat_map(|policy| list(policy, direction.rules()));
-            let allowed = rules.flat_map(|rule| members.allowed(rule, direction, pod)).collect();
-            isolations.push(Isolation { pod: *address, direction, allowed });
+            isolations.extend(isolation(member, direction, &policies, &members));
         }
     }
     isolations
 }
 
-impl<'a> Members<'a> {
-    fn of(all: &'a [Arc<Value>], namespaces: &'a [Arc<Value>]) -> Self {
-        let running = all.iter().filter(|pod| !pods::is_finished(pod));
-        let with_address =
-            running.filter_map(|pod| Some((text(pod, "/status/podIP").parse().ok()?, &**pod)));
-        let mut members = Vec::new();
-        for (address, pod) in with_address.chain([(Network::NAME_SERVER, &*NAME_SERVER)]) {
-            let namespace = text(pod, "/metadata/namespace");
-            let namespace_labels = namespaces
-                .iter()
-                .find(|one| text(one, "/metadata/name") == namespace)
-                .map(|one| labels(one));
-            members.push((
-                address,
-                Pod { namespace, labels: labels(pod), namespace_labels, spec: &pod["spec"] },
-            ));
+/// Returns the unfinished pods that have an address, and a pod that stands for the DNS server.
+fn network_members<'a>(
+    all_pods: &'a [Arc<Value>],
+    namespaces: &'a [Arc<Value>],
+) -> Vec<AddressedPod<'a>> {
+    let mut members = Vec::new();
+    for pod in all_pods {
+        if !pods::is_finished(pod)
+            && let Ok(address) = text(pod, "/status/podIP").parse()
+        {
+            members.push(AddressedPod::new(address, pod, namespaces));
         }
-        Self(members)
     }
-
-    /// What a rule allows to the pod that its policy isolates.
-    fn allowed(&self, rule: &Value, direction: Direction, pod: &Pod<'_>) -> Vec<Allowed> {
-        let all_peers: Vec<Peers> = match direction.peers(rule) {
-            [] => vec![Peers::All],
-            written => written.iter().filter_map(|peer| self.peers(peer, pod.namespace)).collect(),
-        };
-        let ports = list(rule, "/ports");
-        if ports.is_empty() {
-            return all_peers.into_iter().map(|peers| Allowed { peers, ports: None }).collect();
-        }
-        let mut allowed = Vec::new();
-        for port in ports {
-            for peers in &all_peers {
-                if direction == Direction::Egress && port["port"].is_string() {
-                    // Each destination has its own number for the name.
-                    let destinations = self.0.iter().filter(|(address, _)| peers.have(*address));
-                    allowed.extend(destinations.flat_map(|(address, peer)| {
-                        at_port(&Peers::Pods([*address].into()), port, peer)
-                    }));
-                } else {
-                    allowed.extend(at_port(peers, port, pod));
-                }
-            }
-        }
-        allowed
-    }
-
-    /// The addresses that an entry of `from` or `to` stands for; `None` if there are none.
-    fn peers(&self, peer: &Value, namespace: &str) -> Option<Peers> {
-        if let Some(cidr) = peer["ipBlock"]["cidr"].as_str() {
-            let except = list(peer, "/ipBlock/except")
-                .iter()
-                .filter_map(|block| Block::parse(block.as_str()?));
-            return Some(Peers::Block(Block::parse(cidr)?, except.collect()));
-        }
-        let selected = self.0.iter().filter(|(_, pod)| pod.unmet(peer, namespace).is_empty());
-        let addresses: BTreeSet<Ipv4Addr> = selected.map(|(address, _)| *address).collect();
-        (!addresses.is_empty()).then_some(Peers::Pods(addresses))
-    }
+    members.push(AddressedPod::new(Network::NAME_SERVER, &NAME_SERVER, namespaces));
+    members
 }
 
-fn at_port(peers: &Peers, port: &Value, destination: &Pod<'_>) -> Vec<Allowed> {
-    let ports = port_ranges(port, destination.spec)
-        .into_iter()
-        .map(|range| Ports { protocol: protocol(port), range: range.into_inner() });
-    ports.map(|ports| Allowed { peers: peers.clone(), ports: Some(ports) }).collect()
+/// Returns the traffic that the policies allow for one pod in one direction. `None` if no policy
+/// isolates the pod in that direction.
+fn isolation(
+    member: &AddressedPod<'_>,
+    direction: Direction,
+    policies: &[Arc<Value>],
+    members: &[AddressedPod<'_>],
+) -> Option<Isolation> {
+    let isolating: Vec<_> =
+        policies.iter().filter(|policy| member.pod.is_isolated_by(policy, direction)).collect();
+    if isolating.is_empty() {
+        return None;
+    }
+
+    let mut allowed = BTreeSet::new();
+    for policy in isolating {
+        for rule in list(policy, direction.rules()) {
+            allowed.extend(allowed_by_rule(rule, direction, &member.pod, members));
+        }
+    }
+    Some(Isolation { pod: member.address, direction, allowed })
+}
+
+/// Returns the traffic that one ingress or egress rule allows for the isolated pod.
+fn allowed_by_rule(
+    rule: &Value,
+    direction: Direction,
+    isolated_pod: &Pod<'_>,
+    members: &[AddressedPod<'_>],
+) -> Vec<Allowed> {
+    let peer_groups: Vec<Peers> = match direction.peers(rule) {
+        [] => vec![Peers::All],
+        entries => entries
+            .iter()
+            .filter_map(|peer| resolve_peer(peer, isolated_pod.namespace, members))
+            .collect(),
+    };
+    let ports = list(rule, "/ports");
+    if ports.is_empty() {
+        return peer_groups.into_iter().map(|peers| Allowed { peers, ports: None }).collect();
+    }
+
+    let mut allowed = Vec::new();
+    for port in ports {
+        let is_named_egress_port = direction == Direction::Egress && port["port"].is_string();
+        for peers in &peer_groups {
+            if is_named_egress_port {
+                // Each destination has its own number for the name of the port.
+                for destination in members.iter().filter(|member| peers.have(member.address)) {
+                    let single_peer = Peers::Pods(BTreeSet::from([destination.address]));
+                    allowed.extend(allowed_at_port(&single_peer, port, &destination.pod));
+                }
+            } else {
+                allowed.extend(allowed_at_port(peers, port, isolated_pod));
+            }
+        }
+    }
+    allowed
+}
+
+/// Returns the addresses that an entry of `from` or `to` selects. `None` if it selects none.
+fn resolve_peer(peer: &Value, namespace: &str, members: &[AddressedPod<'_>]) -> Option<Peers> {
+    if let Some(cidr) = peer["ipBlock"]["cidr"].as_str() {
+        let exceptions =
+            list(peer, "/ipBlock/except").iter().filter_map(|block| Block::parse(block.as_str()?));
+        return Some(Peers::Block(Block::parse(cidr)?, exceptions.collect()));
+    }
+
+    let addresses: BTreeSet<Ipv4Addr> = members
+        .iter()
+        .filter(|member| member.pod.unmet(peer, namespace).is_empty())
+        .map(|member| member.address)
+        .collect();
+    if addresses.is_empty() { None } else { Some(Peers::Pods(addresses)) }
+}
+
+/// Allows `peers` at one entry of `ports`. A named port is looked up in the `destination` pod.
+fn allowed_at_port(peers: &Peers, port: &Value, destination: &Pod<'_>) -> Vec<Allowed> {
+    let mut allowed = Vec::new();
+    for range in port_ranges(port, destination.spec) {
+        let ports = Ports { protocol: protocol(port), range: range.into_inner() };
+        allowed.push(Allowed { peers: peers.clone(), ports: Some(ports) });
+    }
+    allowed
 }

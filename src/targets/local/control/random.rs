@@ -1,49 +1,58 @@
-//! Names that no two objects share: UIDs and the suffixes of generated names.
+//! Generates UIDs, and the suffixes and hashes in generated object names.
 
 use std::hash::{BuildHasher, RandomState};
 
-/// The letters of Kubernetes' generated names: no vowels, nothing that looks like another.
-const LETTERS: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
+/// The characters of Kubernetes' generated names: no vowels, and none that are easily confused.
+const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
 
-/// A random UID of version 4.
+const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+const FNV_PRIME: u64 = 0x0100_0000_01b3;
+
+/// Returns a random UUID of version 4.
 pub(super) fn uid() -> String {
-    let (high, low) = (number(), number());
+    const VARIANT_BITS: u64 = 0x8000;
+
+    let high = random_u64();
+    let low = random_u64();
     format!(
         "{:08x}-{:04x}-4{:03x}-{:04x}-{:012x}",
         high >> 32,
         (high >> 16) & 0xffff,
         high & 0xfff,
-        (low >> 48) & 0x3fff | 0x8000,
+        ((low >> 48) & 0x3fff) | VARIANT_BITS,
         low & 0xffff_ffff_ffff
     )
 }
 
-/// Five letters, as behind the names of a ReplicaSet's pods.
+/// Returns five random characters, like those that end the names of a ReplicaSet's pods.
 pub(super) fn suffix() -> String {
-    encode(number(), 5)
+    encode(random_u64(), 5)
 }
 
-/// A hash of `text` as Kubernetes writes it into names.
+/// Returns a hash of `text` in ten characters, in the form that Kubernetes uses in names.
 pub(super) fn hash(text: &str) -> String {
-    // FNV-1a of 64 bits: stable from run to run, unlike the standard hasher.
-    let sum = text.bytes().fold(0xcbf2_9ce4_8422_2325_u64, |sum, byte| {
-        (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
-    });
-    encode(sum, 10)
+    // 64-bit FNV-1a is stable from run to run, unlike the standard hasher.
+    let mut hash = FNV_OFFSET_BASIS;
+    for byte in text.bytes() {
+        hash = (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME);
+    }
+    encode(hash, 10)
 }
 
-fn encode(mut number: u64, letters: usize) -> String {
-    let base = LETTERS.len() as u64;
-    let mut text = String::with_capacity(letters);
-    for _ in 0..letters {
-        text.push(char::from(LETTERS[usize::try_from(number % base).unwrap_or(0)]));
+/// Writes the lowest `length` digits of the number, with [`ALPHABET`] as the digits.
+fn encode(mut number: u64, length: usize) -> String {
+    let base = ALPHABET.len() as u64;
+    let mut encoded = String::with_capacity(length);
+    for _ in 0..length {
+        let digit = usize::try_from(number % base).unwrap_or(0);
+        encoded.push(char::from(ALPHABET[digit]));
         number /= base;
     }
-    text
+    encoded
 }
 
-fn number() -> u64 {
-    // The keys of each RandomState differ, those of the process come from the kernel.
+fn random_u64() -> u64 {
+    // Each `RandomState` has different keys, and the kernel seeds them for the process.
     RandomState::new().hash_one(0_u8)
 }
 

@@ -1,5 +1,5 @@
-//! The objects of one cluster as an API server keeps them: versions, UIDs, generations and a
-//! counter that wakes the waiting tasks.
+//! Stores the objects of one cluster, with UIDs, resource versions and generations as an API server
+//! keeps them. Tasks can subscribe to be woken when an object changes.
 
 use super::{
     clock,
@@ -14,140 +14,144 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Why the API server does not do it; `Display` is what it would answer.
+/// The reason why the API server refuses a request. `Display` gives the API server's message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    /// An object of that name is there.
+    /// An object of that name exists.
     #[error("{} {:?} already exists", .0.kind.to_lowercase(), .0.name)]
     AlreadyExists(ObjectKey),
-    /// There is none of that name.
+    /// No object has that name.
     #[error("{} {:?} not found", .0.kind.to_lowercase(), .0.name)]
     NotFound(ObjectKey),
-    /// A field's value cannot be.
+    /// A field has an invalid value.
     #[error("{}", .0.reason)]
     Invalid(manifest::Refusal),
-    /// Admission does not let it in.
+    /// Admission rejects the object.
     #[error("{0}")]
     Forbidden(String),
 }
 
-/// One cluster's objects.
+/// The objects of one cluster.
 pub(super) struct Store {
-    inner: Mutex<Inner>,
+    contents: Mutex<StoreContents>,
+    /// Sends the resource version after every change.
     changes: watch::Sender<u64>,
+    /// Sends the resource version after every change of an object that is not an Event.
     state_changes: watch::Sender<u64>,
 }
 
 #[derive(Default)]
-struct Inner {
+struct StoreContents {
     objects: BTreeMap<ObjectKey, Arc<Value>>,
-    /// What was applied last, by object.
-    applied: BTreeMap<ObjectKey, Value>,
+    /// The manifest that was last applied for each object.
+    last_applied: BTreeMap<ObjectKey, Value>,
+    /// The latest resource version. Every change raises it.
     version: u64,
 }
 
 impl Store {
-    /// An empty one.
     pub(super) fn new() -> Self {
         Self {
-            inner: Mutex::default(),
-            changes: watch::channel(0).0,
-            state_changes: watch::channel(0).0,
+            contents: Mutex::default(),
+            changes: watch::Sender::new(0),
+            state_changes: watch::Sender::new(0),
         }
     }
 
-    /// Moves with every change.
+    /// Subscribes to all changes.
     pub(super) fn changes(&self) -> watch::Receiver<u64> {
         self.changes.subscribe()
     }
 
-    /// As [`Store::changes`], but not with events: nothing in a cluster follows from them, and they
-    /// are half of all changes.
+    /// Subscribes to the changes of all objects but Events. Nothing in a cluster reacts to Events,
+    /// and they are half of all changes.
     pub(super) fn state_changes(&self) -> watch::Receiver<u64> {
         self.state_changes.subscribe()
     }
 
-    /// Wakes the waiting tasks though no object changed: time came, or a node's state.
+    /// Wakes the subscribers although no object changed, as when a node loses or regains
+    /// power.
     pub(super) fn nudge(&self) {
         self.changes.send_modify(|_| {});
         self.state_changes.send_modify(|_| {});
     }
 
-    fn changed(&self, inner: &Inner, kind: &str) {
-        self.changes.send_replace(inner.version);
-        if kind != "Event" {
-            self.state_changes.send_replace(inner.version);
-        }
-    }
-
-    /// The object, if it is there.
     pub(super) fn get(&self, key: &ObjectKey) -> Option<Arc<Value>> {
         self.lock().objects.get(key).cloned()
     }
 
-    /// All of a kind, in one namespace or in all, by name.
+    /// Returns the objects of a kind, sorted by namespace and name. `None` means all namespaces.
     pub(super) fn list(&self, kind: &str, namespace: Option<&str>) -> Vec<Arc<Value>> {
-        let first = json::key_of(kind, namespace.unwrap_or_default(), "");
-        let inner = self.lock();
-        let objects = inner.objects.range(first..);
-        let of_kind = objects.take_while(|(key, _)| {
+        // Keys sort by kind, namespace and name, so the matching objects are adjacent.
+        let first_key = json::key_of(kind, namespace.unwrap_or_default(), "");
+        let is_match = |key: &ObjectKey| {
             key.kind == kind && namespace.is_none_or(|namespace| key.namespace == namespace)
-        });
-        of_kind.map(|(_, object)| object.clone()).collect()
+        };
+
+        self.lock()
+            .objects
+            .range(first_key..)
+            .take_while(|(key, _)| is_match(key))
+            .map(|(_, object)| object.clone())
+            .collect()
     }
 
-    /// What was applied last under this key; null if nothing was.
-    pub(super) fn applied(&self, key: &ObjectKey) -> Value {
-        self.lock().applied.get(key).cloned().unwrap_or_default()
-    }
-
-    pub(super) fn set_applied(&self, key: ObjectKey, given: Value) {
-        self.lock().applied.insert(key, given);
-    }
-
-    /// Every object.
+    /// Returns the objects of all kinds.
     pub(super) fn all(&self) -> Vec<Arc<Value>> {
         self.lock().objects.values().cloned().collect()
     }
 
-    /// Puts a new object in: it gets its UID, version and time.
+    /// Returns the manifest that was last applied for this key, or null if there is none.
+    pub(super) fn applied(&self, key: &ObjectKey) -> Value {
+        self.lock().last_applied.get(key).cloned().unwrap_or_default()
+    }
+
+    pub(super) fn set_applied(&self, key: ObjectKey, manifest: Value) {
+        self.lock().last_applied.insert(key, manifest);
+    }
+
+    /// Adds a new object, and gives it a UID, a creation time and a resource version.
     pub(super) fn create(&self, mut object: Value) -> Result<Arc<Value>, Refusal> {
         let key = json::key(&object);
-        let mut inner = self.lock();
-        if inner.objects.contains_key(&key) {
+        let mut contents = self.lock();
+        if contents.objects.contains_key(&key) {
             return Err(Refusal::AlreadyExists(key));
         }
+
         let metadata = entry(&mut object, "metadata");
         metadata["uid"] = random::uid().into();
         metadata["creationTimestamp"] = clock::now();
         if object.get("spec").is_some() {
             object["metadata"]["generation"] = json!(1);
         }
-        Ok(self.put(&mut inner, key, object))
+        Ok(self.commit(&mut contents, key, object))
     }
 
-    /// Changes an object; without a difference nothing is written and nobody wakes. `None` where it
-    /// is gone.
+    /// Changes an object and returns the result. `None` if the object does not exist.
+    ///
+    /// If `change` makes no difference, nothing is written and no subscriber wakes.
     pub(super) fn update(
         &self,
         key: &ObjectKey,
         change: impl FnOnce(&mut Value),
     ) -> Option<Arc<Value>> {
-        let mut inner = self.lock();
-        let before = inner.objects.get(key)?.clone();
+        let mut contents = self.lock();
+        let before = contents.objects.get(key)?.clone();
         let mut object = Value::clone(&before);
         change(&mut object);
         if object == *before {
             return Some(before);
         }
+
         if object["spec"] != before["spec"] && json::has(&before, "/metadata/generation") {
-            object["metadata"]["generation"] =
-                json!(json::number(&before, "/metadata/generation").unwrap_or(0) + 1);
+            let generation = json::number(&before, "/metadata/generation").unwrap_or(0);
+            object["metadata"]["generation"] = json!(generation + 1);
         }
-        Some(self.put(&mut inner, key.clone(), object))
+        Some(self.commit(&mut contents, key.clone(), object))
     }
 
-    /// As [`Store::update`], but only of the very object with that UID.
+    /// Like [`Store::update`], but changes the object only if it has this UID. A newer object of
+    /// the same name is left alone.
     pub(super) fn update_uid(
         &self,
         key: &ObjectKey,
@@ -157,6 +161,8 @@ impl Store {
         if self.get(key)?["metadata"]["uid"] != *uid {
             return None;
         }
+
+        // The lock was released, so the object may have been replaced since the first check.
         self.update(key, |object| {
             if object["metadata"]["uid"] == *uid {
                 change(object);
@@ -164,26 +170,39 @@ impl Store {
         })
     }
 
-    /// Takes an object out.
+    /// Removes an object and returns it. `None` if the object does not exist.
     pub(super) fn remove(&self, key: &ObjectKey) -> Option<Arc<Value>> {
-        let mut inner = self.lock();
-        let removed = inner.objects.remove(key)?;
-        inner.version += 1;
-        self.changed(&inner, &key.kind);
+        let mut contents = self.lock();
+        let removed = contents.objects.remove(key)?;
+        contents.version += 1;
+        self.notify(contents.version, &key.kind);
         Some(removed)
     }
 
-    fn put(&self, inner: &mut Inner, key: ObjectKey, mut object: Value) -> Arc<Value> {
-        inner.version += 1;
-        object["metadata"]["resourceVersion"] = inner.version.to_string().into();
+    /// Stores the object under the next resource version, and wakes the subscribers.
+    fn commit(
+        &self,
+        contents: &mut StoreContents,
+        key: ObjectKey,
+        mut object: Value,
+    ) -> Arc<Value> {
+        contents.version += 1;
+        object["metadata"]["resourceVersion"] = contents.version.to_string().into();
         let object = Arc::new(object);
-        self.changed(inner, &key.kind);
-        inner.objects.insert(key, object.clone());
+        self.notify(contents.version, &key.kind);
+        contents.objects.insert(key, object.clone());
         object
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+    fn notify(&self, version: u64, changed_kind: &str) {
+        self.changes.send_replace(version);
+        if changed_kind != "Event" {
+            self.state_changes.send_replace(version);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, StoreContents> {
+        self.contents.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

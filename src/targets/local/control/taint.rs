@@ -1,22 +1,30 @@
-//! Whether a pod bears a node's taint.
+//! Matches the tolerations of a pod against the taints of a node.
 
 use super::json::{list, text};
 use serde_json::Value;
 
-/// The toleration of the pod that bears the taint, if one does.
+/// Returns the pod's first toleration that matches the taint. `None` if the pod does not tolerate
+/// the taint.
 pub(super) fn tolerates<'a>(pod: &'a Value, taint: &Value) -> Option<&'a Value> {
-    list(pod, "/spec/tolerations").iter().find(|toleration| {
-        let effect = text(toleration, "/effect");
-        let key = text(toleration, "/key");
-        let exists = text(toleration, "/operator") == "Exists";
-        (effect.is_empty() || effect == text(taint, "/effect"))
-            && if key.is_empty() {
-                exists
-            } else {
-                key == text(taint, "/key")
-                    && (exists || text(toleration, "/value") == text(taint, "/value"))
-            }
-    })
+    list(pod, "/spec/tolerations").iter().find(|toleration| matches_taint(toleration, taint))
+}
+
+fn matches_taint(toleration: &Value, taint: &Value) -> bool {
+    // An empty effect matches every effect.
+    let effect = text(toleration, "/effect");
+    if !effect.is_empty() && effect != text(taint, "/effect") {
+        return false;
+    }
+
+    // An empty key matches every key, but only with the operator `Exists`.
+    let key = text(toleration, "/key");
+    let accepts_any_value = text(toleration, "/operator") == "Exists";
+    if key.is_empty() {
+        return accepts_any_value;
+    }
+
+    let value_matches = accepts_any_value || text(toleration, "/value") == text(taint, "/value");
+    key == text(taint, "/key") && value_matches
 }
 
 #[cfg(test)]

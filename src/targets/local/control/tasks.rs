@@ -1,123 +1,154 @@
-//! The tasks that keep a cluster in step with its objects: controllers, network and kubelets.
+//! The background tasks that keep a cluster in step with its objects: one for the controllers, one
+//! for the network and disks, and one for the kubelets.
 
 use super::{cluster::Cluster, controllers, json, json::text, kubelet::Kubelets, plane};
 use crate::{
     base::wait::pause,
-    targets::local::runtime::{Names, storage},
+    targets::local::runtime::{Names, ServiceRule, storage},
 };
 use serde_json::Value;
-use std::{collections::BTreeMap, future::pending, sync::Arc};
+use std::{collections::BTreeMap, future::pending, sync::Arc, time::Duration};
 use tokio::task::JoinSet;
 
 pub(super) fn start(cluster: &Arc<Cluster>, kubelets: &Arc<Kubelets>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(control(cluster.clone()));
-    tasks.spawn(carry(cluster.clone()));
-    tasks.spawn(host(cluster.clone(), kubelets.clone()));
+    tasks.spawn(run_controllers(cluster.clone()));
+    tasks.spawn(sync_network_and_disks(cluster.clone()));
+    tasks.spawn(run_kubelets(cluster.clone(), kubelets.clone()));
     tasks
 }
 
-/// Controllers look at each change, and when one of them asked to.
-async fn control(cluster: Arc<Cluster>) {
+/// Runs the controllers after each change, and after the delay that one of them asks for.
+async fn run_controllers(cluster: Arc<Cluster>) {
     let mut changes = cluster.store.state_changes();
     loop {
         changes.mark_unchanged();
-        let again = {
-            let _all_or_nothing = cluster.gate.read().await;
+        let requeue_after = {
+            let _apply_guard = cluster.gate.read().await;
             controllers::reconcile(&cluster.store, &cluster.options, &cluster.nodes)
         };
-        let due = async {
-            match again {
-                Some(again) => pause(again).await,
-                None => pending().await,
-            }
-        };
+
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
-            () = due => {}
+            () = pause_or_wait_forever(requeue_after) => {}
         }
     }
 }
 
-/// The network follows the objects; disks of volumes that are gone are emptied.
-async fn carry(cluster: Arc<Cluster>) {
+async fn pause_or_wait_forever(delay: Option<Duration>) {
+    match delay {
+        Some(delay) => pause(delay).await,
+        None => pending().await,
+    }
+}
+
+/// Runs the kubelets after each change.
+async fn run_kubelets(cluster: Arc<Cluster>, kubelets: Arc<Kubelets>) {
     let mut changes = cluster.store.state_changes();
-    let mut known = (Vec::new(), Names::default());
-    let mut disks: BTreeMap<String, String> = BTreeMap::new();
     loop {
         changes.mark_unchanged();
-        let wanted = plane::desired(&cluster.store);
-        for address in plane::host_addresses(&cluster.store) {
-            if let Err(error) = cluster.network.add_host_address(address).await {
-                tracing::error!("{:#}", anyhow::Error::from(error));
-            }
-        }
-        if wanted.1 != known.1 {
-            cluster.network.set_names(wanted.1.clone());
-        }
-        if wanted.0 != known.0
-            && let Err(error) = cluster.network.set_services(&wanted.0).await
         {
-            tracing::error!("{:#}", anyhow::Error::from(error));
+            let _apply_guard = cluster.gate.read().await;
+            kubelets.reconcile(&cluster);
         }
-        known = wanted;
-        if let Err(error) = cluster.enforce_policies().await {
-            tracing::error!("{:#}", anyhow::Error::from(error));
-        }
-        let now: BTreeMap<String, String> = cluster
-            .store
-            .list("PersistentVolume", None)
-            .iter()
-            .filter_map(|volume| {
-                Some((
-                    text(volume, "/metadata/uid").to_owned(),
-                    disk(&cluster.options.name, volume)?,
-                ))
-            })
-            .collect();
-        for (uid, directory) in std::mem::replace(&mut disks, now) {
-            if !disks.contains_key(&uid) {
-                let removed =
-                    tokio::task::spawn_blocking(move || storage::remove(&directory)).await;
-                if let Ok(Err(error)) = removed {
-                    tracing::warn!(%error, "a volume was not removed");
-                }
-            }
-        }
+
         if changes.changed().await.is_err() {
             return;
         }
     }
 }
 
-/// The directory of a volume that a provisioner made and that goes with it.
-fn disk(cluster: &str, volume: &Value) -> Option<String> {
-    if volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete"
-        || !json::has(volume, "/metadata/annotations/pv.kubernetes.io~1provisioned-by")
+/// After each change, updates the network and removes the directories of deleted volumes.
+async fn sync_network_and_disks(cluster: Arc<Cluster>) {
+    let mut changes = cluster.store.state_changes();
+    let mut network_config = ServiceNetworkConfig::default();
+    let mut known_disks: BTreeMap<String, String> = BTreeMap::new();
+    loop {
+        changes.mark_unchanged();
+        update_network(&cluster, &mut network_config).await;
+
+        let current_disks = disks_by_volume_uid(&cluster);
+        for (uid, directory) in known_disks {
+            if !current_disks.contains_key(&uid) {
+                remove_disk(directory).await;
+            }
+        }
+        known_disks = current_disks;
+
+        if changes.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+/// The forwarding rules and DNS records that were last sent to the network.
+#[derive(Default)]
+struct ServiceNetworkConfig {
+    rules: Vec<ServiceRule>,
+    names: Names,
+}
+
+async fn update_network(cluster: &Cluster, last_sent: &mut ServiceNetworkConfig) {
+    let (rules, names) = plane::desired(&cluster.store);
+
+    for address in plane::host_addresses(&cluster.store) {
+        if let Err(error) = cluster.network.add_host_address(address).await {
+            tracing::error!("{:#}", anyhow::Error::from(error));
+        }
+    }
+
+    if names != last_sent.names {
+        cluster.network.set_names(names.clone());
+    }
+    if rules != last_sent.rules
+        && let Err(error) = cluster.network.set_services(&rules).await
     {
+        tracing::error!("{:#}", anyhow::Error::from(error));
+    }
+    *last_sent = ServiceNetworkConfig { rules, names };
+
+    if let Err(error) = cluster.enforce_policies().await {
+        tracing::error!("{:#}", anyhow::Error::from(error));
+    }
+}
+
+/// Returns the directories that are to be deleted with their PersistentVolumes.
+fn disks_by_volume_uid(cluster: &Cluster) -> BTreeMap<String, String> {
+    let mut disks = BTreeMap::new();
+    for volume in cluster.store.list("PersistentVolume", None) {
+        if let Some(directory) = disk_directory(&cluster.options.name, &volume) {
+            disks.insert(text(&volume, "/metadata/uid").to_owned(), directory);
+        }
+    }
+    disks
+}
+
+/// Returns the directory of a volume, if a provisioner created the volume and its reclaim policy is
+/// `Delete`.
+fn disk_directory(cluster_name: &str, volume: &Value) -> Option<String> {
+    let is_provisioned =
+        json::has(volume, "/metadata/annotations/pv.kubernetes.io~1provisioned-by");
+    if !is_provisioned || volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete" {
         return None;
     }
+
     let handle = text(volume, "/spec/csi/volumeHandle");
     if !handle.is_empty() {
-        return Some(format!("{cluster}/disks/{handle}"));
+        return Some(format!("{cluster_name}/disks/{handle}"));
     }
+
     let node =
         text(volume, "/spec/nodeAffinity/required/nodeSelectorTerms/0/matchExpressions/0/values/0");
     let path = text(volume, "/spec/hostPath/path").trim_start_matches('/');
-    (!node.is_empty() && !path.is_empty()).then(|| format!("{cluster}/nodes/{node}/{path}"))
+    if node.is_empty() || path.is_empty() {
+        return None;
+    }
+    Some(format!("{cluster_name}/nodes/{node}/{path}"))
 }
 
-/// Kubelets look at each change.
-async fn host(cluster: Arc<Cluster>, kubelets: Arc<Kubelets>) {
-    let mut changes = cluster.store.state_changes();
-    loop {
-        changes.mark_unchanged();
-        {
-            let _all_or_nothing = cluster.gate.read().await;
-            kubelets.reconcile(&cluster);
-        }
-        if changes.changed().await.is_err() {
-            return;
-        }
+async fn remove_disk(directory: String) {
+    let result = tokio::task::spawn_blocking(move || storage::remove(&directory)).await;
+    if let Ok(Err(error)) = result {
+        tracing::warn!(%error, "a volume was not removed");
     }
 }

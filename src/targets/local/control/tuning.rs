@@ -1,7 +1,7 @@
-//! Finds the privileged init containers that only set kernel parameters. They never run, and Redis
-//! starts without them.
+//! Finds the privileged init containers that only set kernel parameters. They are not run here, and
+//! Redis starts without them.
 //!
-//! They stay in their pod, so that Pod Security still judges them.
+//! They stay in their pod, so that Pod Security admission still checks them.
 
 use super::json::{list, strings, text};
 use crate::{
@@ -11,67 +11,82 @@ use crate::{
 use serde_json::Value;
 use std::path::{Component, Path};
 
-/// A longer pause would show in the recovery time of the pod.
+/// The longest `sleep` that may be skipped. A longer one would show in the pod's recovery time.
 const MAX_SLEEP_SECONDS: f64 = 2.0;
 
-/// Whether this container of a pod's spec is one of them.
+/// Whether the container is skipped, because it is an init container that only tunes the kernel.
 pub(super) fn is_left_out(spec: &Value, container: &Value) -> bool {
-    container["securityContext"]["privileged"] == true
-        && container["restartPolicy"].is_null()
-        && list(spec, "/initContainers").contains(container)
-        && list(container, "/volumeDevices").is_empty()
-        && may_be_root(spec, container)
-        && kernel_folders(spec, container).is_some_and(|folders| only_tunes(container, &folders))
+    if !is_privileged_init_container(spec, container) || !may_be_root(spec, container) {
+        return false;
+    }
+    if !list(container, "/volumeDevices").is_empty() {
+        return false;
+    }
+    kernel_folders(spec, container).is_some_and(|folders| only_tunes_kernel(container, &folders))
 }
 
-/// Only root can set kernel parameters, also in a privileged container.
-fn may_be_root(spec: &Value, container: &Value) -> bool {
-    let in_force = |field: &str| match &container["securityContext"][field] {
-        Value::Null => spec["securityContext"][field].clone(),
-        own => own.clone(),
-    };
-    in_force("runAsNonRoot") != true && in_force("runAsUser").as_i64().unwrap_or(0) == 0
-}
+/// Returns the assumptions for the skipped containers of the pod spec at `spec_pointer`.
+pub(super) fn records(object: &Object, spec_pointer: &str) -> Vec<Assumption> {
+    let Some(spec) = object.at(spec_pointer) else { return Vec::new() };
 
-/// A record for each of them in the spec at this pointer.
-pub(super) fn records(object: &Object, pointer: &str) -> Vec<Assumption> {
-    let Some(spec) = object.at(pointer) else { return Vec::new() };
-    let mut records = Vec::new();
-    for (at, container) in object
-        .items_at(&format!("{pointer}/initContainers"))
-        .filter(|(_, container)| is_left_out(spec, container))
-    {
+    let mut assumptions = Vec::new();
+    for (pointer, container) in object.items_at(&format!("{spec_pointer}/initContainers")) {
+        if !is_left_out(spec, container) {
+            continue;
+        }
+
         let subject = format!("the init container {}", text(container, "/name"));
-        let place = object.place_of(&at);
-        let text = format!(
+        let place = object.place_of(&pointer);
+        let message = format!(
             "{subject} ({place}) did not run: it is privileged and only sets kernel parameters; \
              test those on a cluster"
         );
-        records.push(Assumption::new(
-            Kind::Interpreted,
-            Effect::Helps,
-            format!("that {subject} succeeds"),
-            &text,
-        ));
-        records.push(
-            Assumption::new(Kind::Ignored, Effect::Decides, subject, text).about(Topic::Kernel),
+        let success = format!("that {subject} succeeds");
+        assumptions.push(Assumption::new(Kind::Interpreted, Effect::Helps, success, &message));
+        assumptions.push(
+            Assumption::new(Kind::Ignored, Effect::Decides, subject, message).about(Topic::Kernel),
         );
     }
-    records
+    assumptions
 }
 
-/// The folders in which the container can write to the kernel. `None` if it mounts anything else.
+/// A sidecar, which is an init container with a `restartPolicy`, does not count.
+fn is_privileged_init_container(spec: &Value, container: &Value) -> bool {
+    container["securityContext"]["privileged"] == true
+        && container["restartPolicy"].is_null()
+        && list(spec, "/initContainers").contains(container)
+}
+
+/// Whether the container may run as root. Only root can set kernel parameters, even in a privileged
+/// container.
+fn may_be_root(spec: &Value, container: &Value) -> bool {
+    let forbids_root = security_setting(spec, container, "runAsNonRoot").as_bool() == Some(true);
+    let user = security_setting(spec, container, "runAsUser").as_i64().unwrap_or(0);
+    !forbids_root && user == 0
+}
+
+/// Returns a field of the container's `securityContext`, or else that of the pod's.
+fn security_setting<'a>(spec: &'a Value, container: &'a Value, field: &str) -> &'a Value {
+    match &container["securityContext"][field] {
+        Value::Null => &spec["securityContext"][field],
+        own_setting => own_setting,
+    }
+}
+
+/// Returns the folders in which the container can write kernel parameters. `None` if it mounts
+/// anything else.
 fn kernel_folders<'c>(spec: &Value, container: &'c Value) -> Option<Vec<&'c str>> {
     let mut folders = vec!["/sys", "/proc/sys"];
     for mount in list(container, "/volumeMounts") {
         let volume =
             list(spec, "/volumes").iter().find(|volume| volume["name"] == mount["name"])?;
-        // A node here has only folders, so the pod would wait for a file for ever.
+
+        // A node here has only folders, so the pod would wait forever for a file.
         let is_folder =
             matches!(text(volume, "/hostPath/type"), "" | "Directory" | "DirectoryOrCreate");
-        let is_of_kernel =
+        let is_kernel_folder =
             is_folder && is_within(text(volume, "/hostPath/path"), &["/sys", "/proc"]);
-        if !is_of_kernel || mount["readOnly"] == true {
+        if !is_kernel_folder || mount["readOnly"] == true {
             return None;
         }
         folders.push(text(mount, "/mountPath"));
@@ -79,59 +94,70 @@ fn kernel_folders<'c>(spec: &Value, container: &'c Value) -> Option<Vec<&'c str>
     Some(folders)
 }
 
-/// The link `root` of a process leads out of /proc.
+/// Whether the path is sure to stay inside one of the folders.
 fn is_within(path: &str, folders: &[&str]) -> bool {
     let path = Path::new(path);
-    let leaves = path.components().any(|part| {
+    // The links `root` and `cwd` of a process lead out of /proc.
+    let may_escape = path.components().any(|part| {
         part == Component::ParentDir || part.as_os_str() == "root" || part.as_os_str() == "cwd"
     });
-    !leaves && folders.iter().any(|folder| path.starts_with(folder))
+    !may_escape && folders.iter().any(|folder| path.starts_with(folder))
 }
 
-fn only_tunes(container: &Value, folders: &[&str]) -> bool {
-    let words = [strings(container, "/command"), strings(container, "/args")].concat();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let script = match words.as_slice() {
-        // The image decides what runs.
-        _ if list(container, "/command").is_empty() => return false,
-        [shell, "-c" | "-ec" | "-ce" | "-xc" | "-exc", script]
-            if matches!(program(shell), "sh" | "ash" | "bash") =>
-        {
-            (*script).to_owned()
+/// Whether the container's command sets kernel parameters and has no other lasting effect.
+fn only_tunes_kernel(container: &Value, folders: &[&str]) -> bool {
+    // Without a command, the image decides what runs.
+    if list(container, "/command").is_empty() {
+        return false;
+    }
+
+    let command_line = [strings(container, "/command"), strings(container, "/args")].concat();
+    let words: Vec<&str> = command_line.iter().map(String::as_str).collect();
+    match words.as_slice() {
+        [shell, "-c" | "-ec" | "-ce" | "-xc" | "-exc", script] if is_shell(shell) => {
+            script_only_tunes_kernel(script, folders)
         }
         // Without a shell, `>` and `&&` are plain arguments.
-        [first, ..] if program(first) == "sysctl" => return sets_parameter(&words, folders),
-        _ => return false,
-    };
+        [program, ..] if basename(program) == "sysctl" => sets_parameter(&words, folders),
+        _ => false,
+    }
+}
+
+fn script_only_tunes_kernel(script: &str, folders: &[&str]) -> bool {
+    let script = normalize_script(script);
+    let has_unsupported_syntax = script.contains(['$', '`', '&', '<', '(', '\\']);
+    if has_unsupported_syntax {
+        return false;
+    }
+
+    let mut sets_any_parameter = false;
+    for command in script.split([';', '\n']) {
+        let words: Vec<&str> =
+            command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
+        if sets_parameter(&words, folders) {
+            sets_any_parameter = true;
+        } else if !is_harmless_command(&words, folders) {
+            return false;
+        }
+    }
+    sets_any_parameter
+}
+
+/// Drops comment lines, joins continued lines, turns `&&` and `||` into `;`, and makes `>` and `|`
+/// separate words.
+fn normalize_script(script: &str) -> String {
     let lines: Vec<&str> =
         script.lines().filter(|line| !line.trim_start().starts_with('#')).collect();
-    let script = lines
+    lines
         .join("\n")
         .replace("\\\n", " ")
         .replace("&&", ";")
         .replace("||", ";")
         .replace('>', " > ")
-        .replace('|', " | ");
-    if script.contains(['$', '`', '&', '<', '(', '\\']) {
-        return false;
-    }
-    let mut tunes = false;
-    for command in script.split([';', '\n']) {
-        let words: Vec<&str> =
-            command.split_whitespace().map(|word| word.trim_matches(['"', '\''])).collect();
-        if sets_parameter(&words, folders) {
-            tunes = true;
-        } else if !only_prepares(&words, folders) {
-            return false;
-        }
-    }
-    tunes
+        .replace('|', " | ")
 }
 
-fn program(path: &str) -> &str {
-    path.rsplit('/').next().unwrap_or(path)
-}
-
+/// Whether the command sets a kernel parameter, with `sysctl` or by writing into one of `folders`.
 fn sets_parameter(words: &[&str], folders: &[&str]) -> bool {
     let is_option = |word: &&str| matches!(*word, "-w" | "-e" | "-q");
     let is_setting = |word: &&str| word.contains('=') && !word.starts_with('-');
@@ -139,16 +165,17 @@ fn sets_parameter(words: &[&str], folders: &[&str]) -> bool {
         ["echo", _, ">", path] | ["echo", "-n", _, ">", path] | ["echo", _, "|", "tee", path] => {
             is_within(path, folders)
         }
-        [first, rest @ ..] if program(first) == "sysctl" => {
-            rest.iter().any(is_setting)
-                && rest.iter().all(|word| is_option(word) || is_setting(word))
+        [program, arguments @ ..] if basename(program) == "sysctl" => {
+            arguments.iter().any(is_setting)
+                && arguments.iter().all(|word| is_option(word) || is_setting(word))
         }
         _ => false,
     }
 }
 
-/// Commands that such scripts have beside their settings, and whose effect ends with the container.
-fn only_prepares(words: &[&str], folders: &[&str]) -> bool {
+/// Whether the command is one that tuning scripts commonly have beside their settings, and whose
+/// effect ends with the container.
+fn is_harmless_command(words: &[&str], folders: &[&str]) -> bool {
     match words {
         []
         | ["true"]
@@ -162,6 +189,14 @@ fn only_prepares(words: &[&str], folders: &[&str]) -> bool {
         ["echo", message @ ..] => !message.iter().any(|word| matches!(*word, ">" | "|")),
         _ => false,
     }
+}
+
+fn is_shell(program: &str) -> bool {
+    matches!(basename(program), "sh" | "ash" | "bash")
+}
+
+fn basename(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
-//! Finds out whether pods need other users than root, which a machine without a uid range cannot
-//! give them.
+//! Detects pods that need a user other than root. A machine without a range of subordinate uids
+//! cannot give them one.
+//!
+//! The manifests are checked when they are applied, and the logs of the containers later.
 
 use super::{
     LocalTarget,
@@ -12,9 +14,9 @@ use crate::{
 use serde_json::Value;
 
 /// Commands whose first operand is a user or a group.
-const COMMANDS: [&str; 7] = ["chown", "chgrp", "su", "gosu", "su-exec", "runuser", "setpriv"];
-/// What error messages call such a change, in lower case.
-const CHANGES: [&str; 11] = [
+const USER_COMMANDS: [&str; 7] = ["chown", "chgrp", "su", "gosu", "su-exec", "runuser", "setpriv"];
+/// The words by which error messages name a change of user or owner, in lower case.
+const USER_CHANGE_WORDS: [&str; 11] = [
     "chown",
     "chgrp",
     "owner",
@@ -28,111 +30,147 @@ const CHANGES: [&str; 11] = [
     "set user id",
 ];
 
-/// The field or command by which a workload asks for a user or group. A container that is not
-/// started asks for nothing.
+/// Describes the first field or command by which a workload asks for a user or group other than
+/// root. Containers for which `will_run` is false are not checked.
 pub(super) fn asked_for(
     object: &Object,
-    all: &[Object],
-    runs: &dyn Fn(&Value) -> bool,
+    objects: &[Object],
+    will_run: &dyn Fn(&Value) -> bool,
 ) -> Option<String> {
     let workload = Workload::of(object)?;
     let spec = object.at(&workload.pod_spec())?;
-    workload.containers().filter(|container| runs(container.json)).find_map(|container| {
-        let is_set = |field: &&str| {
-            [spec, container.json]
-                .iter()
-                .any(|it| it["securityContext"][*field].as_i64().is_some_and(|id| id != 0))
-        };
-        ["runAsUser", "runAsGroup", "fsGroup"].into_iter().find(is_set).map(str::to_owned).or_else(
-            || {
-                let command = scripts(&container, spec, all)
-                    .iter()
-                    .find_map(|script| changes_user(script))?;
-                Some(format!(
-                    "another user by `{command}` in container {} ({})",
-                    container.name(),
-                    object.place_of(&container.pointer)
-                ))
-            },
-        )
-    })
+
+    for container in workload.containers().filter(|container| will_run(container.json)) {
+        for field in ["runAsUser", "runAsGroup", "fsGroup"] {
+            if sets_non_root_id(spec, field) || sets_non_root_id(container.json, field) {
+                return Some(field.to_owned());
+            }
+        }
+
+        let scripts = container_scripts(&container, spec, objects);
+        if let Some(command) = scripts.iter().find_map(|script| changes_user(script)) {
+            return Some(format!(
+                "another user by `{command}` in container {} ({})",
+                container.name(),
+                object.place_of(&container.pointer)
+            ));
+        }
+    }
+    None
 }
 
-/// The container's command line and hooks, and the files of its pod's ConfigMaps that these name.
-fn scripts(container: &Container<'_>, spec: &Value, all: &[Object]) -> Vec<String> {
-    let (mut words, mut volumes) = (Vec::new(), Vec::new());
+fn sets_non_root_id(pod_or_container: &Value, field: &str) -> bool {
+    pod_or_container["securityContext"][field].as_i64().is_some_and(|id| id != 0)
+}
+
+/// Returns the container's command line with its hooks, preceded by the files that it names from
+/// the ConfigMaps of its pod.
+fn container_scripts(container: &Container<'_>, spec: &Value, objects: &[Object]) -> Vec<String> {
+    let mut words = Vec::new();
     for field in ["command", "args", "lifecycle"] {
         every_text(&container.json[field], &mut words);
     }
-    every_text(&spec["volumes"], &mut volumes);
-    let command = words.join(" ");
-    let maps = all.iter().filter(|map| map.kind() == "ConfigMap" && volumes.contains(&map.name()));
-    let files = maps
-        .filter_map(|map| map.json["data"].as_object())
-        .flatten()
-        .filter(|(name, _)| command.contains(name.as_str()));
-    files
-        .filter_map(|(_, script)| script.as_str())
-        .chain([command.as_str()])
-        .map(str::to_owned)
-        .collect()
+    let command_line = words.join(" ");
+
+    let mut volume_strings = Vec::new();
+    every_text(&spec["volumes"], &mut volume_strings);
+    let config_maps = objects
+        .iter()
+        .filter(|object| object.kind() == "ConfigMap" && volume_strings.contains(&object.name()));
+
+    let mut scripts = Vec::new();
+    for config_map in config_maps {
+        let Some(files) = config_map.json["data"].as_object() else { continue };
+        for (file_name, content) in files {
+            if command_line.contains(file_name.as_str())
+                && let Some(script) = content.as_str()
+            {
+                scripts.push(script.to_owned());
+            }
+        }
+    }
+    scripts.push(command_line);
+    scripts
 }
 
-/// The first command of a script that names another user than root. A script may hide its failure,
-/// so the log is not enough.
+/// Returns the first command of a script that names a user other than root. Checking the log is not
+/// enough, because a script may hide the command's failure.
 fn changes_user(script: &str) -> Option<&'static str> {
-    script.lines().find_map(|line| {
-        let words = line
-            .split(|letter: char| letter.is_whitespace() || ";&|()`'\"".contains(letter))
-            .filter(|word| !word.is_empty());
-        let words: Vec<&str> = words
-            .take_while(|word| !word.starts_with('#'))
-            .filter(|word| !word.starts_with('-'))
-            .collect();
-        let mut pairs = words
-            .windows(2)
-            .filter(|pair| !pair[1].split(':').all(|id| ["", "0", "root"].contains(&id)));
-        pairs.find_map(|pair| {
-            COMMANDS.into_iter().find(|command| pair[0].rsplit('/').next() == Some(*command))
-        })
-    })
-}
-
-/// A refused change of user or owner in any container's log. The manifests do not show what the
-/// programs of an image do.
-pub(super) async fn refused(target: &LocalTarget) -> Option<Unsupported> {
-    let reason = facts().run_as_user.as_ref().err()?;
-    for pod in target.cluster.store.list("Pod", None) {
-        for spec in list(&pod, "/spec/initContainers").iter().chain(list(&pod, "/spec/containers"))
-        {
-            let (namespace, name) =
-                (text(&pod, "/metadata/namespace").into(), text(&pod, "/metadata/name").into());
-            let container =
-                ContainerRef { namespace, pod: name, container: text(spec, "/name").into() };
-            for previous in [false, true] {
-                // A container that has not started or restarted has no such log.
-                let Ok(log) = target.logs(&container, previous).await else { continue };
-                if let Some(line) =
-                    String::from_utf8_lossy(&log).lines().find(|line| is_refusal(line))
-                {
-                    let reason = format!(
-                        "container {} needs another user ({}); {reason}",
-                        container.container,
-                        line.trim()
-                    );
-                    return Some(Unsupported { capability: Capability::RunAsUser, reason });
-                }
+    for line in script.lines() {
+        for pair in words_without_options(line).windows(2) {
+            if let [program, operand] = pair
+                && let Some(command) = user_command(program)
+                && !is_root(operand)
+            {
+                return Some(command);
             }
         }
     }
     None
 }
 
-/// The kernel answers an unmapped id with `EINVAL`, and `setgroups` with `EPERM`.
+/// Splits a line of a shell script into words, without its options and its comment.
+fn words_without_options(line: &str) -> Vec<&str> {
+    line.split(|letter: char| letter.is_whitespace() || ";&|()`'\"".contains(letter))
+        .take_while(|word| !word.starts_with('#'))
+        .filter(|word| !word.is_empty() && !word.starts_with('-'))
+        .collect()
+}
+
+fn user_command(program: &str) -> Option<&'static str> {
+    let basename = program.rsplit('/').next()?;
+    USER_COMMANDS.into_iter().find(|command| *command == basename)
+}
+
+/// Whether an operand of the form `user[:group]` names only root.
+fn is_root(operand: &str) -> bool {
+    operand.split(':').all(|id| ["", "0", "root"].contains(&id))
+}
+
+/// Searches the logs of all containers for a change of user or owner that the kernel refused. The
+/// manifests do not show what the programs of an image do.
+pub(super) async fn refused(target: &LocalTarget) -> Option<Unsupported> {
+    let Err(single_user_reason) = &facts().run_as_user else { return None };
+
+    for pod in target.cluster.store.list("Pod", None) {
+        for spec in list(&pod, "/spec/initContainers").iter().chain(list(&pod, "/spec/containers"))
+        {
+            let container = ContainerRef {
+                namespace: text(&pod, "/metadata/namespace").into(),
+                pod: text(&pod, "/metadata/name").into(),
+                container: text(spec, "/name").into(),
+            };
+            if let Some(line) = logged_refusal(target, &container).await {
+                let reason = format!(
+                    "container {} needs another user ({line}); {single_user_reason}",
+                    container.container
+                );
+                return Some(Unsupported { capability: Capability::RunAsUser, reason });
+            }
+        }
+    }
+    None
+}
+
+/// Returns the first line about a refused change in the container's current or previous log.
+async fn logged_refusal(target: &LocalTarget, container: &ContainerRef) -> Option<String> {
+    for previous in [false, true] {
+        // A container that has not started or restarted has no such log.
+        let Ok(log) = target.logs(container, previous).await else { continue };
+        let log = String::from_utf8_lossy(&log);
+        if let Some(line) = log.lines().find(|line| is_refusal(line)) {
+            return Some(line.trim().to_owned());
+        }
+    }
+    None
+}
+
+/// Whether a log line reports a refused change of user or owner. The kernel answers an unmapped id
+/// with `EINVAL`, and `setgroups` with `EPERM`.
 fn is_refusal(line: &str) -> bool {
     let line = line.to_lowercase();
-    ["invalid argument", "operation not permitted"].iter().any(|error| line.contains(error))
-        && CHANGES.iter().any(|it| line.contains(it))
+    let has_error = line.contains("invalid argument") || line.contains("operation not permitted");
+    has_error && USER_CHANGE_WORDS.iter().any(|word| line.contains(word))
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! The verbs of the local target: what steps do to the cluster, its objects, its containers and its
-//! nodes.
+//! Implements [`Target`] for the local cluster: the operations that steps perform on its objects,
+//! containers, network and nodes.
 
 use super::{
     super::{
@@ -21,7 +21,7 @@ use crate::{
     manifest::{Object, ObjectKey, Place},
     targets::{
         Applied, Attached, CLIENT_LABEL, Capability, ContainerRef, Disk, ExecOutput, Kill, Link,
-        Loss, Order, Process, RESTARTS, Target, TargetError, Unsupported, Volume, capacity,
+        Loss, Order, Process, RESTARTS, Skip, Target, TargetError, Unsupported, Volume, capacity,
         image::CLIENT_IMAGE, image_store::Pull, permanent_obstacle, schedulable,
     },
 };
@@ -32,13 +32,18 @@ use std::{
     io,
     path::{Path, PathBuf},
     pin::Pin,
-    sync::{Arc, atomic::Ordering},
+    sync::{Arc, PoisonError, atomic::Ordering},
     time::Duration,
 };
 use tokio::{io::AsyncRead, sync::watch};
 
-/// A pod is started within milliseconds; more is a machine that does not come to anything.
-const CLIENT_LIMIT: Duration = Duration::from_secs(60);
+/// How long a client pod may take to become ready. It takes milliseconds unless the machine is
+/// overloaded.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// A shell's exit code for a command that cannot be executed.
+const EXIT_NOT_EXECUTABLE: i32 = 126;
+/// A shell's exit code for a command that does not exist.
+const EXIT_NOT_FOUND: i32 = 127;
 
 #[async_trait]
 impl Target for LocalTarget {
@@ -47,8 +52,8 @@ impl Target for LocalTarget {
     }
 
     async fn capability(&self, capability: Capability) -> Result<(), TargetError> {
-        let classes = || self.cluster.store.list("StorageClass", None);
-        let reason = match &capability {
+        // The reason why the capability is missing, or `None` if it is available.
+        let obstacle = match &capability {
             Capability::MemoryLimit => facts().memory_limit.clone().err(),
             Capability::RunAsUser => facts().run_as_user.clone().err(),
             Capability::PowerLoss => power::obstacle()
@@ -63,41 +68,34 @@ impl Target for LocalTarget {
                 let nodes = self.cluster.store.list("Node", None);
                 schedulable::enough(nodes.iter().map(|node| &**node), *wanted).err()
             }
-            Capability::NetworkPolicies => {
-                let lacking = |error| {
-                    format!(
-                        "connections cannot be filtered: {error}; it takes nftables and a kernel \
-                         that tracks connections"
-                    )
-                };
-                self.cluster.network.try_policies().await.err().map(lacking)
-            }
+            Capability::NetworkPolicies => match self.cluster.network.try_policies().await {
+                Ok(()) => None,
+                Err(error) => Some(format!(
+                    "connections cannot be filtered: {error}; it takes nftables and a kernel that \
+                     tracks connections"
+                )),
+            },
+            Capability::VolumeExpansion if self.has_storage_class(is_expandable) => None,
             Capability::VolumeExpansion => {
-                let grows = |class: &Arc<Value>| {
-                    class["allowVolumeExpansion"] == true
-                        && class["provisioner"] == DISK
-                        && class["parameters"]["resizer"] == "true"
-                };
-                (!classes().iter().any(grows)).then(|| {
-                    "none of its classes has a resizer, as kind's `standard` has none".into()
-                })
+                Some("none of its classes has a resizer, as kind's `standard` has none".into())
             }
-            Capability::SharedStorage => {
-                let shared = |class: &Arc<Value>| {
-                    class["provisioner"] == DISK && class["parameters"]["shared"] == "true"
-                };
-                (!classes().iter().any(shared)).then(|| {
-                    "volumes stay on the node of their first pod, as with kind's `standard`".into()
-                })
-            }
-            Capability::Shell => nsenter().err(),
+            Capability::SharedStorage if self.has_storage_class(is_shared) => None,
+            Capability::SharedStorage => Some(
+                "volumes stay on the node of their first pod, as with kind's `standard`".into(),
+            ),
+            Capability::Shell => require_nsenter().err(),
             Capability::Program(image) => {
                 self.cluster.options.programs.fetch(image, Pull::IfNotPresent).await;
-                return Ok(self.cluster.options.programs.image(image).map(|_| ())?);
+                self.cluster.options.programs.image(image)?;
+                None
             }
             Capability::Field(field) => Some(format!("{field} is not supported here")),
         };
-        reason.map_or(Ok(()), |reason| Err(Unsupported { capability, reason }.into()))
+
+        match obstacle {
+            Some(reason) => Err(Unsupported { capability, reason }.into()),
+            None => Ok(()),
+        }
     }
 
     async fn limit_hit(&self) -> Option<Unsupported> {
@@ -110,22 +108,25 @@ impl Target for LocalTarget {
         users::refused(self).await
     }
 
-    async fn image_volumes(&self, image: &str) -> Option<Vec<std::path::PathBuf>> {
+    async fn image_volumes(&self, image: &str) -> Option<Vec<PathBuf>> {
         let programs = &self.cluster.options.programs;
         programs.fetch(image, Pull::IfNotPresent).await;
-        Some(programs.image(image).ok()?.unpacked?.config().volumes.clone())
+        let unpacked = programs.image(image).ok()?.unpacked?;
+        Some(unpacked.config().volumes.clone())
     }
 
     async fn apply(&self, objects: &[Object]) -> Result<Applied, TargetError> {
         if objects.iter().any(|object| object.kind() == "NetworkPolicy") {
             self.capability(Capability::NetworkPolicies).await?;
         }
-        let pods = objects
+
+        let pod_specs = objects
             .iter()
             .filter_map(|object| object.json.pointer(fields::pod_spec(object.kind())?));
-        let pulls: Vec<_> = pods.map(|pod| self.cluster.fetch_images(pod)).collect();
+        let pulls: Vec<_> = pod_specs.map(|spec| self.cluster.fetch_images(spec)).collect();
         futures::future::join_all(pulls).await;
-        let _all_or_nothing = self.cluster.gate.write().await;
+
+        let _apply_guard = self.cluster.gate.write().await;
         let applied = apply::apply(&self.cluster, objects)?;
         self.cluster.enforce_policies().await?;
         Ok(applied)
@@ -136,13 +137,8 @@ impl Target for LocalTarget {
     }
 
     async fn list(&self, kind: &str, namespace: Option<&str>) -> Result<Vec<Value>, TargetError> {
-        Ok(self
-            .cluster
-            .store
-            .list(kind, namespace)
-            .iter()
-            .map(|object| Value::clone(object))
-            .collect())
+        let objects = self.cluster.store.list(kind, namespace);
+        Ok(objects.iter().map(|object| Value::clone(object)).collect())
     }
 
     fn changes(&self) -> watch::Receiver<u64> {
@@ -165,6 +161,7 @@ impl Target for LocalTarget {
         let live = self.live(key)?;
         let mut changed = Value::clone(&live);
         merge::patch(&mut changed, patch);
+
         let patched =
             api::change(&self.cluster.store, &live, changed, self.cluster.options.toleration)
                 .map_err(|refusal| refused(key, &refusal))?;
@@ -180,13 +177,11 @@ impl Target for LocalTarget {
     ) -> Result<ExecOutput, TargetError> {
         let running = self.running(container)?;
         let command: Vec<String> = command.iter().map(|word| (*word).to_owned()).collect();
-        let failed = |code, words: String| {
-            Ok(ExecOutput { code, stdout: Vec::new(), stderr: words.into_bytes() })
-        };
+
         match running.exec(&command, &[], stdin, None).await {
             Ok(output) => Ok(output),
-            Err(ExecError::NotFound(words)) => failed(127, words),
-            Err(ExecError::NotPermitted(words)) => failed(126, words),
+            Err(ExecError::NotFound(message)) => Ok(failed_exec(EXIT_NOT_FOUND, message)),
+            Err(ExecError::NotPermitted(message)) => Ok(failed_exec(EXIT_NOT_EXECUTABLE, message)),
             Err(ExecError::NotRunning) => Err(not_running(container)),
             Err(error) => Err(TargetError::broken(
                 format!("running {} in {}", command.join(" "), container.pod),
@@ -222,10 +217,11 @@ impl Target for LocalTarget {
         } else {
             instance.log
         };
+
         match tokio::fs::read(&log).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            other => other
-                .map_err(|error| TargetError::broken(format!("reading {}", log.display()), error)),
+            Err(error) => Err(TargetError::broken(format!("reading {}", log.display()), error)),
+            Ok(contents) => Ok(contents),
         }
     }
 
@@ -243,7 +239,7 @@ impl Target for LocalTarget {
         Ok(Process {
             pod_uid: text(&pod, "/metadata/uid").to_owned(),
             restarts,
-            started: alive(instance, container)?.started(),
+            started: running_process(instance, container)?.started(),
         })
     }
 
@@ -267,14 +263,16 @@ impl Target for LocalTarget {
             }
             return Ok(());
         }
-        self.cluster
-            .orders
-            .send_if_modified(|all| all.insert(container.clone(), order) != Some(order));
+
+        self.cluster.orders.send_if_modified(|orders| {
+            let previous = orders.insert(container.clone(), order);
+            previous != Some(order)
+        });
         Ok(())
     }
 
     async fn freeze(&self, container: &ContainerRef) -> Result<(), TargetError> {
-        self.running(container)?.freeze().await.map_err(|error| not_frozen(container, error))
+        self.running(container)?.freeze().await.map_err(|error| freeze_error(container, error))
     }
 
     async fn is_frozen(&self, container: &ContainerRef) -> Result<bool, TargetError> {
@@ -282,12 +280,12 @@ impl Target for LocalTarget {
     }
 
     async fn thaw(&self, container: &ContainerRef) -> Result<(), TargetError> {
-        self.running(container)?.thaw().await.map_err(|error| not_frozen(container, error))
+        self.running(container)?.thaw().await.map_err(|error| freeze_error(container, error))
     }
 
-    async fn cut(&self, links: &[Link], lost: Loss) -> Result<(), TargetError> {
+    async fn cut(&self, links: &[Link], loss: Loss) -> Result<(), TargetError> {
         let mut cuts = self.cluster.cuts.lock().await;
-        let wanted = cuts.with(links, lost, self).await?;
+        let wanted = cuts.with(links, loss, self).await?;
         self.cluster.network.set_cuts(&wanted.ways()).await?;
         *cuts = wanted;
         Ok(())
@@ -302,7 +300,7 @@ impl Target for LocalTarget {
     }
 
     async fn stop_node(&self, node: &str) -> Result<(), TargetError> {
-        self.known(node)?;
+        self.require_worker_node(node)?;
         if self.cluster.nodes.set_power(node, false) {
             self.kubelets.cut_power(|pod| pod.node() == node).await;
             self.cluster.store.nudge();
@@ -311,56 +309,46 @@ impl Target for LocalTarget {
     }
 
     async fn start_node(&self, node: &str) -> Result<(), TargetError> {
-        self.known(node)?;
+        self.require_worker_node(node)?;
         if self.cluster.nodes.set_power(node, true) {
             self.cluster.store.nudge();
         }
         Ok(())
     }
 
-    /// Stops everything at once, keeps only volumes, and starts again: pods are recreated by their
-    /// controllers (with new UIDs and addresses, as when a cluster is shut down and set up again on
-    /// its disks), pods without a controller are applied again. What claims hold stays, `emptyDir`
-    /// does not. Client pods are not touched.
+    /// Stops all nodes at once and starts them again, as when a cluster is shut down and set up
+    /// again on its disks.
+    ///
+    /// Controllers recreate their pods, with new UIDs and addresses, and pods without a controller
+    /// are applied again. The data in claims survives, but that in `emptyDir` volumes does not.
+    /// Client pods are not touched.
     async fn restart_everything(&self) -> Result<(), TargetError> {
         let cluster = &self.cluster;
-        let stopped_time = cluster.gate.write().await;
-        let nodes: Vec<String> = cluster
-            .store
-            .list("Node", None)
-            .iter()
-            .map(|node| text(node, "/metadata/name").to_owned())
-            .collect();
+        // Keeps the controllers and kubelets from reacting until the restart is complete.
+        let pause_guard = cluster.gate.write().await;
+
+        let nodes = cluster.store.list("Node", None);
         for node in &nodes {
-            cluster.nodes.set_power(node, false);
+            cluster.nodes.set_power(text(node, "/metadata/name"), false);
         }
         self.kubelets.cut_power(|pod| pod.node() != OBSERVER).await;
-        let mut bare = Vec::new();
-        for pod in cluster.store.list("Pod", None) {
-            if text(&pod, "/spec/nodeName") == OBSERVER {
-                continue;
-            }
-            if json::controller(&pod).is_none() && pods::is_active(&pod) {
-                bare.push(again(&pod));
-            }
-            cluster.store.remove(&json::key(&pod));
-        }
-        for pod in bare {
-            pods::create(&cluster.store, pod, cluster.options.toleration)
-                .map_err(|refusal| TargetError::broken("recreating a pod", refusal))?;
-        }
+
+        self.reset_pods()?;
+
         for node in &nodes {
-            cluster.nodes.set_power(node, true);
+            cluster.nodes.set_power(text(node, "/metadata/name"), true);
         }
-        drop(stopped_time);
+        drop(pause_guard);
         cluster.store.nudge();
         Ok(())
     }
 
-    /// Made at the first call, on the node that no fault reaches.
+    /// The first call creates the client pod, on the node that no fault affects.
     async fn client(&self, namespace: &str) -> Result<ContainerRef, TargetError> {
-        let (container, (label, value)) = (ContainerRef::of_client(namespace), CLIENT_LABEL);
-        self.client_with_labels(&container, &json!({ label: value })).await.map(|()| container)
+        let container = ContainerRef::of_client(namespace);
+        let (label, value) = CLIENT_LABEL;
+        self.client_with_labels(&container, &json!({ label: value })).await?;
+        Ok(container)
     }
 
     async fn client_with_labels(
@@ -368,54 +356,30 @@ impl Target for LocalTarget {
         container: &ContainerRef,
         labels: &Value,
     ) -> Result<(), TargetError> {
-        let (namespace, store) = (&container.namespace, &self.cluster.store);
-        let key = key_of("Pod", namespace, &container.pod);
+        let store = &self.cluster.store;
+        let key = key_of("Pod", &container.namespace, &container.pod);
         if store.get(&key).is_none() {
-            let pod = json!({
-                "apiVersion": "v1", "kind": "Pod",
-                "metadata": { "name": container.pod, "namespace": namespace, "labels": labels },
-                "spec": { "nodeName": OBSERVER, "terminationGracePeriodSeconds": 1, "enableServiceLinks": false,
-                    "containers": [{ "name": container.container, "image": CLIENT_IMAGE }] }
-            });
+            let pod = client_pod(container, labels);
             match pods::create(store, pod, self.cluster.options.toleration) {
                 Ok(_) | Err(Refusal::AlreadyExists(_)) => {}
                 Err(refusal) => return Err(refused(&key, &refusal)),
             }
         }
-        Until::within(CLIENT_LIMIT)
+
+        Until::within(CLIENT_TIMEOUT)
             .on(store.state_changes())
-            .met("the client pod to be ready", || async {
-                let pod = self.live(&key)?;
-                if let Some(obstacle) = permanent_obstacle(&pod, &container.container, RESTARTS) {
-                    return Err(TargetError::broken(
-                        "starting the client pod",
-                        io::Error::other(obstacle.words),
-                    ));
-                }
-                Ok(if pods::is_ready(&pod) {
-                    Look::Ready(())
-                } else {
-                    Look::NotYet(
-                        json::condition(&pod, "Ready").unwrap_or(&pod["status"]).to_string(),
-                    )
-                })
-            })
+            .met("the client pod to be ready", || async { self.poll_client_pod(&key, container) })
             .await
     }
 
     async fn new_volumes_belong_to_root(&self) -> Result<(), TargetError> {
-        // As if the cluster had been set up with disks in the place of directories; what is
-        // provisioned already stays as it is.
-        for class in self
-            .cluster
-            .store
-            .list("StorageClass", None)
-            .iter()
-            .filter(|class| class["provisioner"] == LOCAL_PATH)
-        {
-            self.cluster
-                .store
-                .update(&json::key(class), |class| class["provisioner"] = DISK.into());
+        // Acts as if the cluster had been set up with disks instead of directories. Volumes that
+        // are already provisioned do not change.
+        let store = &self.cluster.store;
+        for class in store.list("StorageClass", None) {
+            if class["provisioner"] == LOCAL_PATH {
+                store.update(&json::key(&class), |class| class["provisioner"] = DISK.into());
+            }
         }
         Ok(())
     }
@@ -428,22 +392,13 @@ impl Target for LocalTarget {
         Ok(())
     }
 
-    fn skip_waits(&self, skip: crate::targets::Skip) {
-        *self.cluster.skip.lock().unwrap_or_else(std::sync::PoisonError::into_inner) = skip;
-        self.cluster
-            .skipped_until
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
-            .clear();
+    fn skip_waits(&self, skip: Skip) {
+        *self.cluster.skip.lock().unwrap_or_else(PoisonError::into_inner) = skip;
+        self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
     fn skipped_until(&self, pod: &ObjectKey) -> Option<std::time::Instant> {
-        self.cluster
-            .skipped_until
-            .lock()
-            .unwrap_or_else(std::sync::PoisonError::into_inner)
-            .get(pod)
-            .copied()
+        self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner).get(pod).copied()
     }
 
     async fn make_volumes_resizable(&self) -> Result<(), TargetError> {
@@ -456,10 +411,12 @@ impl Target for LocalTarget {
         container: &ContainerRef,
         directory: &str,
     ) -> Result<Box<dyn Volume>, TargetError> {
-        let volume = storage::InMemory::around(&self.source_of(container, directory)?);
-        Ok(Box::new(volume.ok_or_else(|| {
-            TargetError::Missing(format!("resizable volume at {directory} in {container}"))
-        })?))
+        let source = self.volume_source(container, directory)?;
+        let Some(volume) = storage::InMemory::around(&source) else {
+            let missing = format!("resizable volume at {directory} in {container}");
+            return Err(TargetError::Missing(missing));
+        };
+        Ok(Box::new(volume))
     }
 
     async fn watch_disk(
@@ -467,41 +424,27 @@ impl Target for LocalTarget {
         container: &ContainerRef,
         directory: &str,
     ) -> Result<watch::Receiver<Disk>, TargetError> {
-        let (source, (pod, _)) = (self.source_of(container, directory)?, self.instance(container)?);
-        let shares = |other: &Running| {
-            other.mounts().iter().any(|mount| {
-                !mount.read_only
-                    && (mount.source.starts_with(&source) || source.starts_with(&mount.source))
-            })
-        };
-        let containers = self
-            .kubelets
-            .pod(text(&pod, "/metadata/uid"))
-            .map(|pod| pod.running())
-            .unwrap_or_default();
-        let pids: Vec<i32> = containers
-            .into_iter()
-            .filter(shares)
-            .flat_map(|running| running.processes())
-            .map(|process| process.pid)
-            .collect();
+        let source = self.volume_source(container, directory)?;
+        let (pod, _) = self.instance(container)?;
+
+        let pids = self.pids_with_write_access(&pod, &source);
         power::watch(&source, &pids)
             .await
             .map_err(|error| TargetError::broken(format!("tracing {container}"), error))
     }
 
-    /// Twice nsenter: the first enters the node, where the second finds the container's process
-    /// under the number that it has here. As root of the container, who sees more than its user
-    /// does.
+    /// The command runs `nsenter` twice. The first enters the node, and the second enters the
+    /// container by the PID that its process has in the node. The shell runs as the container's
+    /// root, which can see more than the container's user.
     async fn shell(&self, container: &ContainerRef) -> Result<String, TargetError> {
         let pid = self.running(container)?.pid();
-        nsenter().map_err(|reason| Unsupported { capability: Capability::Shell, reason })?;
-        let node = node::outside().ok_or_else(|| {
-            TargetError::broken(
-                "naming the node",
-                io::Error::other("its number outside is unknown"),
-            )
-        })?;
+        require_nsenter()
+            .map_err(|reason| Unsupported { capability: Capability::Shell, reason })?;
+        let Some(node) = node::outside() else {
+            let error = io::Error::other("its number outside is unknown");
+            return Err(TargetError::broken("naming the node", error));
+        };
+
         Ok(format!(
             "nsenter --preserve-credentials -U -m -p -t {node} nsenter -m -u -i -n -p -t {pid} sh"
         ))
@@ -510,46 +453,51 @@ impl Target for LocalTarget {
     async fn down(&self) -> Result<(), TargetError> {
         self.tasks.lock().await.shutdown().await;
         self.kubelets.end().await;
-        let (name, has_mounts) = (
-            self.cluster.options.name.clone(),
-            self.cluster.resizable_volumes.load(Ordering::Relaxed),
-        );
-        let removed = tokio::task::spawn_blocking(move || {
-            if has_mounts { storage::remove_with_mounts(&name) } else { storage::remove(&name) }?;
-            match std::fs::remove_dir_all(kubelet::logs(&name)) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-                other => other,
-            }
-        });
-        let removed = removed.await.map_err(io::Error::other).flatten();
-        removed
+
+        let name = self.cluster.options.name.clone();
+        let has_mounts = self.cluster.resizable_volumes.load(Ordering::Relaxed);
+        let removal = tokio::task::spawn_blocking(move || remove_cluster_files(&name, has_mounts));
+        removal
+            .await
+            .map_err(io::Error::other)
+            .flatten()
             .map_err(|error| TargetError::broken("removing the cluster's volumes and logs", error))
     }
 }
 
 impl LocalTarget {
+    /// Returns the stored object, or fails if it does not exist.
     fn live(&self, key: &ObjectKey) -> Result<Arc<Value>, TargetError> {
         self.cluster.store.get(key).ok_or_else(|| TargetError::Missing(key.to_string()))
     }
 
+    /// Returns the container's pod, and the kubelet's state of the container.
     fn instance(&self, container: &ContainerRef) -> Result<(Arc<Value>, Instance), TargetError> {
         let ContainerRef { namespace, pod, container } = container;
-        let object = self.cluster.store.get(&key_of("Pod", namespace, pod));
-        let object =
-            object.ok_or_else(|| TargetError::Missing(format!("pod {namespace}/{pod}")))?;
+        let Some(object) = self.cluster.store.get(&key_of("Pod", namespace, pod)) else {
+            return Err(TargetError::Missing(format!("pod {namespace}/{pod}")));
+        };
+
         let runtime = self.kubelets.pod(text(&object, "/metadata/uid"));
-        let instance = runtime.and_then(|runtime| runtime.container(container));
-        instance.map(|instance| (object, instance)).ok_or_else(|| {
-            TargetError::Missing(format!("container {container} of pod {namespace}/{pod}"))
-        })
+        let Some(instance) = runtime.and_then(|runtime| runtime.container(container)) else {
+            let missing = format!("container {container} of pod {namespace}/{pod}");
+            return Err(TargetError::Missing(missing));
+        };
+        Ok((object, instance))
     }
 
+    /// Returns the container's main process, or fails if the container is not running.
     fn running(&self, container: &ContainerRef) -> Result<Running, TargetError> {
-        alive(self.instance(container)?.1, container)
+        let (_, instance) = self.instance(container)?;
+        running_process(instance, container)
     }
 
-    /// Where the volume that holds a directory of the container is on this machine.
-    fn source_of(&self, container: &ContainerRef, directory: &str) -> Result<PathBuf, TargetError> {
+    /// Returns the path on this machine of the volume that holds a directory of the container.
+    fn volume_source(
+        &self,
+        container: &ContainerRef,
+        directory: &str,
+    ) -> Result<PathBuf, TargetError> {
         let running = self.running(container)?;
         let mount =
             running.mounts().iter().rfind(|mount| Path::new(directory).starts_with(&mount.target));
@@ -558,15 +506,160 @@ impl LocalTarget {
             .ok_or_else(|| TargetError::Missing(format!("volume at {directory} in {container}")))
     }
 
-    fn known(&self, node: &str) -> Result<(), TargetError> {
+    /// Returns the PIDs in all containers of the pod that can write to the volume at `source`.
+    fn pids_with_write_access(&self, pod: &Value, source: &Path) -> Vec<i32> {
+        let Some(runtime) = self.kubelets.pod(text(pod, "/metadata/uid")) else {
+            return Vec::new();
+        };
+        runtime
+            .running()
+            .into_iter()
+            .filter(|container| can_write_to(container, source))
+            .flat_map(|container| container.processes())
+            .map(|process| process.pid)
+            .collect()
+    }
+
+    /// Fails unless the node exists and may be stopped, which the observer node may not.
+    fn require_worker_node(&self, node: &str) -> Result<(), TargetError> {
         if self.cluster.nodes.has(node) && node != OBSERVER {
             Ok(())
         } else {
             Err(TargetError::Missing(format!("node {node}")))
         }
     }
+
+    fn has_storage_class(&self, predicate: fn(&Value) -> bool) -> bool {
+        self.cluster.store.list("StorageClass", None).iter().any(|class| predicate(class))
+    }
+
+    /// Removes all pods but the clients, and creates the active ones without a controller again.
+    fn reset_pods(&self) -> Result<(), TargetError> {
+        let store = &self.cluster.store;
+        let mut bare_pods = Vec::new();
+        for pod in store.list("Pod", None) {
+            if text(&pod, "/spec/nodeName") == OBSERVER {
+                continue;
+            }
+            if json::controller(&pod).is_none() && pods::is_active(&pod) {
+                bare_pods.push(pod_manifest(&pod));
+            }
+            store.remove(&json::key(&pod));
+        }
+
+        for pod in bare_pods {
+            pods::create(store, pod, self.cluster.options.toleration)
+                .map_err(|refusal| TargetError::broken("recreating a pod", refusal))?;
+        }
+        Ok(())
+    }
+
+    /// Checks once whether the client pod is ready. Fails if it can never become ready.
+    fn poll_client_pod(
+        &self,
+        key: &ObjectKey,
+        container: &ContainerRef,
+    ) -> Result<Look<()>, TargetError> {
+        let pod = self.live(key)?;
+        if let Some(obstacle) = permanent_obstacle(&pod, &container.container, RESTARTS) {
+            let error = io::Error::other(obstacle.words);
+            return Err(TargetError::broken("starting the client pod", error));
+        }
+        if pods::is_ready(&pod) {
+            return Ok(Look::Ready(()));
+        }
+
+        let status = json::condition(&pod, "Ready").unwrap_or(&pod["status"]);
+        Ok(Look::NotYet(status.to_string()))
+    }
 }
 
+fn is_expandable(class: &Value) -> bool {
+    class["allowVolumeExpansion"] == true
+        && class["provisioner"] == DISK
+        && class["parameters"]["resizer"] == "true"
+}
+
+fn is_shared(class: &Value) -> bool {
+    class["provisioner"] == DISK && class["parameters"]["shared"] == "true"
+}
+
+/// Whether the container has a writable mount of `source`, or of a path above or below it.
+fn can_write_to(container: &Running, source: &Path) -> bool {
+    container
+        .mounts()
+        .iter()
+        .filter(|mount| !mount.read_only)
+        .any(|mount| mount.source.starts_with(source) || source.starts_with(&mount.source))
+}
+
+fn client_pod(container: &ContainerRef, labels: &Value) -> Value {
+    json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": { "name": container.pod, "namespace": container.namespace, "labels": labels },
+        "spec": {
+            "nodeName": OBSERVER,
+            "terminationGracePeriodSeconds": 1,
+            "enableServiceLinks": false,
+            "containers": [{ "name": container.container, "image": CLIENT_IMAGE }]
+        }
+    })
+}
+
+/// Returns the pod as it was applied, without the fields that the cluster added.
+fn pod_manifest(pod: &Value) -> Value {
+    let mut manifest = pod.clone();
+    if let Some(fields) = manifest.as_object_mut() {
+        fields
+            .retain(|name, _| matches!(name.as_str(), "apiVersion" | "kind" | "metadata" | "spec"));
+    }
+    if let Some(metadata) = manifest["metadata"].as_object_mut() {
+        metadata.retain(|name, _| {
+            matches!(name.as_str(), "name" | "namespace" | "labels" | "annotations")
+        });
+    }
+    if let Some(spec) = manifest["spec"].as_object_mut() {
+        spec.shift_remove("nodeName");
+    }
+    manifest
+}
+
+/// Removes the volumes and logs of a cluster.
+fn remove_cluster_files(cluster_name: &str, has_mounts: bool) -> io::Result<()> {
+    if has_mounts {
+        storage::remove_with_mounts(cluster_name)?;
+    } else {
+        storage::remove(cluster_name)?;
+    }
+
+    match std::fs::remove_dir_all(kubelet::logs(cluster_name)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+/// Checks for `nsenter`, which is needed to open a shell in a container from outside.
+fn require_nsenter() -> Result<(), String> {
+    match which::which("nsenter") {
+        Ok(_) => Ok(()),
+        Err(_) => Err("nsenter is not installed (package util-linux)".into()),
+    }
+}
+
+fn running_process(instance: Instance, container: &ContainerRef) -> Result<Running, TargetError> {
+    instance
+        .running
+        .filter(|running| running.exit().is_none())
+        .ok_or_else(|| not_running(container))
+}
+
+/// Returns the output of a command that could not be started.
+fn failed_exec(code: i32, message: String) -> ExecOutput {
+    ExecOutput { code, stdout: Vec::new(), stderr: message.into_bytes() }
+}
+
+/// Converts the API server's refusal of an object that does not come from a manifest file.
 fn refused(key: &ObjectKey, refusal: &Refusal) -> TargetError {
     TargetError::Refused {
         key: key.clone(),
@@ -575,19 +668,12 @@ fn refused(key: &ObjectKey, refusal: &Refusal) -> TargetError {
     }
 }
 
-fn alive(instance: Instance, container: &ContainerRef) -> Result<Running, TargetError> {
-    instance
-        .running
-        .filter(|running| running.exit().is_none())
-        .ok_or_else(|| not_running(container))
-}
-
 fn not_running(container: &ContainerRef) -> TargetError {
     let ContainerRef { namespace, pod, container } = container;
     TargetError::Missing(format!("running container {container} of pod {namespace}/{pod}"))
 }
 
-fn not_frozen(container: &ContainerRef, error: FreezeError) -> TargetError {
+fn freeze_error(container: &ContainerRef, error: FreezeError) -> TargetError {
     match error {
         FreezeError::NotRunning => not_running(container),
         FreezeError::TimedOut(timed_out) => timed_out.into(),
@@ -595,29 +681,4 @@ fn not_frozen(container: &ContainerRef, error: FreezeError) -> TargetError {
             TargetError::broken(format!("stopping the processes of {}", container.pod), error)
         }
     }
-}
-
-/// Why no shell can be opened from outside, if so.
-fn nsenter() -> Result<(), String> {
-    which::which("nsenter")
-        .map(drop)
-        .map_err(|_| "nsenter is not installed (package util-linux)".into())
-}
-
-/// The pod as it was applied, without what the cluster added.
-fn again(pod: &Value) -> Value {
-    let mut again = pod.clone();
-    if let Some(fields) = again.as_object_mut() {
-        fields
-            .retain(|name, _| matches!(name.as_str(), "apiVersion" | "kind" | "metadata" | "spec"));
-    }
-    if let Some(metadata) = again["metadata"].as_object_mut() {
-        metadata.retain(|name, _| {
-            matches!(name.as_str(), "name" | "namespace" | "labels" | "annotations")
-        });
-    }
-    if let Some(spec) = again["spec"].as_object_mut() {
-        spec.shift_remove("nodeName");
-    }
-    again
 }

@@ -1,69 +1,74 @@
-//! Why a run could not enter its node, each with the remedy that fits what was refused here.
+//! The errors of entering the node. Each message includes the remedy for this machine, if there is
+//! one.
 
 use super::super::status::Stage;
 use crate::base::host::{ThisHost, pods::namespaces_remedy};
+use nix::errno::Errno;
 use std::io;
 
-/// Why the node could not be entered.
+/// The reason why the node could not be entered.
 #[derive(Debug, thiserror::Error)]
 pub enum EnterError {
-    /// The kernel gives this user no namespaces.
+    /// The kernel does not allow this user to create namespaces.
     #[error("{what}; {remedy}")]
     Forbidden {
-        /// What was refused.
+        /// The operation that the kernel refused.
         what: String,
-        /// How to get it.
+        /// Instructions for allowing the operation.
         remedy: String,
     },
-    /// There is no place for the run directory.
+    /// The run directory cannot be created.
     #[error(
         "no directory for this run can be made: {0}\nSet TMPDIR or XDG_STATE_HOME to a directory \
          on a disk that you can write, with space left."
     )]
     RunDirectory(String),
-    /// A program is missing.
+    /// A required program is not installed.
     #[error(
         "{program} is not installed; it comes with the package {package} (Debian, Ubuntu: apt-get \
          install {package})"
     )]
     NoProgram {
-        /// Its name.
+        /// The name of the program.
         program: &'static str,
-        /// The package that has it.
+        /// The package that provides the program.
         package: &'static str,
     },
-    /// Something that should always work did not.
+    /// An operation failed that is expected to work on every machine.
     #[error("{doing}: {cause}")]
     Start {
-        /// What was being done.
+        /// The operation, such as "making a pipe".
         doing: String,
-        /// What went wrong.
+        /// The underlying error.
         cause: io::Error,
     },
-    /// The keeper was killed.
+    /// The keeper, the process that starts the node and cleans up after it, was killed by this
+    /// signal.
     #[error(
         "the process that keeps this run was ended by signal {0}; what it left has been removed"
     )]
     KeeperKilled(i32),
 }
 
-/// The remedy that fits what was refused here.
+/// Turns a failure in a stage of entering the node into an error with a fitting remedy.
 pub(super) fn explain(stage: Stage, errno: Option<i32>, message: String) -> EnterError {
-    let refused = matches!(
-        errno.map(nix::errno::Errno::from_raw),
-        Some(nix::errno::Errno::EPERM | nix::errno::Errno::EACCES | nix::errno::Errno::ENOSPC)
-    );
-    let forbidden =
-        |what| EnterError::Forbidden { what, remedy: namespaces_remedy(&ThisHost::default()) };
+    let is_refused =
+        matches!(errno.map(Errno::from_raw), Some(Errno::EPERM | Errno::EACCES | Errno::ENOSPC));
     match stage {
         Stage::RunDirectory => EnterError::RunDirectory(message),
-        Stage::UserNamespace | Stage::PidNamespace | Stage::MountNamespace if refused => {
+        Stage::UserNamespace | Stage::PidNamespace | Stage::MountNamespace if is_refused => {
             forbidden(format!("this machine gives this user no namespaces ({message})"))
         }
-        Stage::Proc if refused => forbidden(format!("a /proc of its own is refused ({message})")),
+        Stage::Proc if is_refused => {
+            forbidden(format!("a /proc of its own is refused ({message})"))
+        }
         _ => EnterError::Start {
             doing: "starting the node".into(),
             cause: io::Error::other(message),
         },
     }
+}
+
+fn forbidden(what: String) -> EnterError {
+    EnterError::Forbidden { what, remedy: namespaces_remedy(&ThisHost::default()) }
 }

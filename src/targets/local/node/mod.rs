@@ -1,8 +1,11 @@
-//! Entering the node: outer process → keeper → node, each this same program under a hidden first
-//! argument.
+//! Enters the node, the isolated process in which the pods of a run are started.
+//!
+//! Three processes take part. The outer process, which the user started, starts the keeper. The
+//! keeper owns the user namespace and the run directory, starts the node, and cleans up after it.
+//! Keeper and node are this same program with a hidden first argument.
 //!
 //! The node is PID 1 of a PID namespace with its own mounts and `/proc`, and the harness runs in
-//! it: whatever ends it, the kernel ends everything that it started.
+//! it. However the node ends, the kernel kills everything that it started.
 
 mod error;
 mod trial;
@@ -22,49 +25,49 @@ use crate::base::open_files;
 pub use error::EnterError;
 use error::explain;
 use nix::{
+    errno::Errno,
     mount::{MsFlags, mount},
     sched::{CloneFlags, unshare},
     sys::{
         prctl::set_pdeathsig,
-        signal::{SigSet, Signal, kill},
+        signal::{SigSet, SigmaskHow, Signal, kill},
     },
     unistd::{Pid, setsid},
 };
 use std::{
     env,
     ffi::OsString,
-    fs, io,
+    fs::{self, File},
+    io,
     io::Write,
     os::unix::process::{CommandExt, ExitStatusExt},
     path::{Path, PathBuf},
-    process::{Child, Command, ExitCode, Stdio},
+    process::{Child, Command, ExitCode, ExitStatus, Stdio},
 };
 pub(crate) use trial::trial;
-
-fn start(doing: impl Into<String>) -> impl FnOnce(io::Error) -> EnterError {
-    let doing = doing.into();
-    move |cause| EnterError::Start { doing, cause }
-}
 
 /// The hidden first argument of a keeper.
 const KEEPER: &str = "__keeper";
 
-/// Plays the hidden role that the arguments name, if they name one; to be called first of all,
-/// before any thread exists. `run` is what the node is for: it gets the arguments that were given
-/// to [`enter`].
+/// Runs the internal subcommand that the program's arguments name, and returns its exit code.
+/// Returns `None` if they name none.
+///
+/// Call this first, before any thread starts. `run` is called inside the node, with the arguments
+/// that were given to [`enter`].
 #[must_use]
 pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
     let mut arguments = env::args_os().skip(1);
-    let role = arguments.next()?;
+    let subcommand = arguments.next()?;
     let orders = arguments.next().and_then(|text| text.into_string().ok()).unwrap_or_default();
     let rest: Vec<_> = arguments.collect();
-    Some(match role.to_str()? {
-        KEEPER => parsed(&orders, |orders| keeper::run(&orders, &rest)),
+
+    Some(match subcommand.to_str()? {
+        KEEPER => with_parsed_orders(&orders, |orders| keeper::run(&orders, &rest)),
         trial::ROLE => trial::enter(),
         WITHIN if rest == [trial::ROLE] => {
-            parsed(&orders, |orders| be_node(orders, rest, |_| trial::report()))
+            with_parsed_orders(&orders, |orders| run_as_node(orders, rest, |_| trial::report()))
         }
-        WITHIN => parsed(&orders, |orders| be_node(orders, rest, run)),
+        WITHIN => with_parsed_orders(&orders, |orders| run_as_node(orders, rest, run)),
         container::INIT => container::init(&orders),
         container::EXEC => container::exec(&orders),
         cgroup::PROBE => cgroup::probe(&orders),
@@ -73,12 +76,13 @@ pub fn dispatch(run: fn(Vec<OsString>) -> ExitCode) -> Option<ExitCode> {
     })
 }
 
-fn parsed<T: serde::de::DeserializeOwned>(
+/// Parses the JSON argument of an internal subcommand, and runs the subcommand with it.
+fn with_parsed_orders<T: serde::de::DeserializeOwned>(
     orders: &str,
-    play: impl FnOnce(T) -> ExitCode,
+    subcommand: impl FnOnce(T) -> ExitCode,
 ) -> ExitCode {
     match serde_json::from_str(orders) {
-        Ok(orders) => play(orders),
+        Ok(orders) => subcommand(orders),
         Err(error) => {
             eprintln!("redis-conformance: this argument is for the program's own use ({error})");
             ExitCode::from(2)
@@ -86,14 +90,14 @@ fn parsed<T: serde::de::DeserializeOwned>(
     }
 }
 
-/// Runs the function given to [`dispatch`] in a node, with these arguments, and gives its exit
+/// Runs the function given to [`dispatch`] in a node, with these arguments, and returns its exit
 /// code.
 ///
-/// Signals that ask to end (SIGINT, SIGTERM, SIGHUP) go to the node once; a second one kills it. To
-/// be called while this process has a single thread.
+/// The first SIGINT, SIGTERM or SIGHUP is forwarded to the node, and a second one kills it. Call
+/// this while the process has a single thread.
 ///
 /// # Errors
-/// [`EnterError`] with the remedy when there can be no node here.
+/// Returns an [`EnterError`] with a remedy if this machine cannot run a node.
 #[expect(
     clippy::needless_pass_by_value,
     reason = "they are the caller's own arguments, and it has no use for them afterwards"
@@ -105,11 +109,11 @@ pub fn enter(arguments: Vec<OsString>) -> Result<ExitCode, EnterError> {
     through_keeper(&arguments, false)
 }
 
-/// Removes what killed runs left, and gives the removed directories.
+/// Removes the directories that killed runs left behind, and returns their paths.
 ///
 /// # Errors
-/// [`EnterError`] when there can be no user namespace, within which alone files of other users can
-/// be removed.
+/// Returns an [`EnterError`] if no user namespace can be created. Files of other users can be
+/// removed only inside one.
 pub fn sweep_stale() -> Result<Vec<PathBuf>, EnterError> {
     let stale = list_stale();
     if !stale.is_empty() {
@@ -118,21 +122,23 @@ pub fn sweep_stale() -> Result<Vec<PathBuf>, EnterError> {
     Ok(stale.into_iter().filter(|path| !path.exists()).collect())
 }
 
-/// A folder for files of this process, beside those of runs: what a killed process leaves is
-/// removed with theirs.
+/// A temporary folder that is removed on drop.
+///
+/// It lies beside the run directories. If this process is killed, the folder is cleaned up with
+/// the stale ones among them.
 pub struct Scratch(Option<RunDirectory>);
 
 impl Scratch {
-    /// Makes one that only this user can read.
+    /// Creates a folder that only this user can read.
     ///
     /// # Errors
-    /// No disk takes it.
+    /// Fails if there is no disk on which the folder can be created.
     pub fn create() -> io::Result<Self> {
         let base = run_directory::base().map_err(io::Error::other)?;
         RunDirectory::create(&base).map(|directory| Self(Some(directory)))
     }
 
-    /// Where it is.
+    /// Returns the path of the folder.
     #[must_use]
     pub fn path(&self) -> &Path {
         self.0.as_ref().map_or(Path::new(""), RunDirectory::path)
@@ -141,30 +147,33 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        if let Some(Err(error)) = self.0.take().map(RunDirectory::remove) {
+        if let Some(directory) = self.0.take()
+            && let Err(error) = directory.remove()
+        {
             tracing::warn!(%error, "temporary files stay; `redis-conformance clean` removes them");
         }
     }
 }
 
-/// The folder in which runs keep their volumes, or why there is none.
+/// Returns the folder in which runs keep their volumes, or the reason why there is none.
 pub(crate) fn folder_of_runs() -> Result<PathBuf, String> {
     run_directory::base()
 }
 
-/// Run directories whose keeper is gone.
+/// Returns the run directories whose keeper is gone.
 #[must_use]
 pub fn list_stale() -> Vec<PathBuf> {
     run_directory::bases().iter().flat_map(|base| run_directory::stale(base)).collect()
 }
 
-/// The number of the process that the user started, for `kill` in a terminal.
+/// Returns the PID of the process that the user started, for `kill` in a terminal. Returns `None`
+/// outside the node.
 #[must_use]
 pub fn started_by_user() -> Option<i32> {
     NODE.get().map(|node| node.orders.outer)
 }
 
-/// The number of the node for programs outside of it.
+/// Returns the node's PID as programs outside of its PID namespace see it.
 pub(super) fn outside() -> Option<i32> {
     NODE.get().and_then(|node| node.outside)
 }
@@ -175,93 +184,79 @@ pub fn inside() -> bool {
     NODE.get().is_some()
 }
 
+/// Returns a `map_err` callback that names the operation that failed.
+fn failed_while<E: Into<io::Error>>(doing: &'static str) -> impl FnOnce(E) -> EnterError {
+    move |cause| EnterError::Start { doing: doing.to_owned(), cause: cause.into() }
+}
+
+/// Runs a node with these arguments under a keeper. With `sweep`, runs one keeper for each base
+/// directory instead, only to remove stale run directories.
 fn through_keeper(arguments: &[OsString], sweep: bool) -> Result<ExitCode, EnterError> {
     let bases = if sweep {
         run_directory::bases()
     } else {
         vec![run_directory::base().map_err(EnterError::RunDirectory)?]
     };
-    let signals = ending_signals();
-    let before = signals
-        .thread_swap_mask(nix::sys::signal::SigmaskHow::SIG_BLOCK)
-        .map_err(|error| start("blocking signals")(error.into()))?;
-    let mut code = Ok(ExitCode::SUCCESS);
+
+    let signals = awaited_signals();
+    let previous_mask = signals
+        .thread_swap_mask(SigmaskHow::SIG_BLOCK)
+        .map_err(failed_while("blocking signals"))?;
+
+    let mut result = Ok(ExitCode::SUCCESS);
     for base in bases {
-        code = with_keeper(arguments, base, sweep, &signals);
-        if code.is_err() {
+        result = run_keeper(arguments, base, sweep, &signals);
+        if result.is_err() {
             break;
         }
     }
-    before.thread_set_mask().map_err(|error| start("restoring signals")(error.into()))?;
-    code
+
+    previous_mask.thread_set_mask().map_err(failed_while("restoring signals"))?;
+    result
 }
 
-fn with_keeper(
+/// Starts one keeper and waits for it to exit.
+fn run_keeper(
     arguments: &[OsString],
     base: PathBuf,
     sweep: bool,
     signals: &SigSet,
 ) -> Result<ExitCode, EnterError> {
-    let status = Inherited::written().map_err(start("making a pipe"))?;
-    let go = Inherited::read().map_err(start("making a pipe"))?;
-    let outer = Pid::this().as_raw();
-    let orders = KeeperOrders { status: status.number(), go: go.number(), outer, base, sweep };
-    let mut command = Command::new("/proc/self/exe");
-    command.arg(KEEPER).arg(
-        serde_json::to_string(&orders).map_err(|error| start("writing orders")(error.into()))?,
-    );
-    // A process group of its own: what the terminal sends to ours reaches the node once, through
-    // us.
-    command.args(arguments).process_group(0);
-    if sweep {
-        command.stdout(Stdio::null());
-    }
-    let mut keeper = command.spawn().map_err(start("starting the keeper"))?;
-    let (mut status, mut go) = (status.started(), go.started());
-    // The keeper starts nothing before it gets its id maps.
-    if let Err(error) = scope::enter(pid_of(&keeper).map_err(start("naming the keeper"))?) {
+    // The keeper reports its progress on the status pipe, and waits for its ID maps on the go pipe.
+    let status_pipe = Inherited::written().map_err(failed_while("making a pipe"))?;
+    let go_pipe = Inherited::read().map_err(failed_while("making a pipe"))?;
+    let orders = KeeperOrders {
+        status: status_pipe.number(),
+        go: go_pipe.number(),
+        outer: Pid::this().as_raw(),
+        base,
+        sweep,
+    };
+    let mut keeper = spawn_keeper(&orders, arguments)?;
+    let mut status_reader = status_pipe.started();
+    let go_writer = go_pipe.started();
+
+    // The keeper starts nothing before it gets its ID maps.
+    let keeper_pid = pid_of(&keeper).map_err(failed_while("naming the keeper"))?;
+    if let Err(error) = scope::enter(keeper_pid) {
         tracing::warn!("the run gets no scope, so it polls memory limits: {error:#}");
     }
-    let mut failure = None;
-    while let Some(line) = status::hear(&mut status).map_err(start("hearing from the keeper"))? {
-        match line {
-            Status::Unshared => {
-                match id_map::write(pid_of(&keeper).map_err(start("naming the keeper"))?) {
-                    Ok(reason) => {
-                        let word = format!("mapped:{}", reason.unwrap_or_default());
-                        go.write_all(word.as_bytes()).map_err(start("speaking to the keeper"))?;
-                        // It reads to the end.
-                        go = fs::File::open("/dev/null").map_err(start("opening /dev/null"))?;
-                    }
-                    Err(error) => {
-                        failure = Some(explain(
-                            Stage::UserNamespace,
-                            error.raw_os_error(),
-                            format!("writing the id maps: {error}"),
-                        ));
-                        break;
-                    }
-                }
-            }
-            Status::Running => break,
-            Status::Failed { stage, errno, message } => {
-                failure = Some(explain(stage, errno, message));
-                break;
-            }
-        }
-    }
-    drop(go);
-    let ended = watch(&mut keeper, signals).map_err(start("waiting for the keeper"))?;
-    if let Some(failure) = failure {
+    let startup_failure = await_startup(keeper_pid, &mut status_reader, go_writer)?;
+
+    let exit_status =
+        wait_for_keeper(&mut keeper, signals).map_err(failed_while("waiting for the keeper"))?;
+    if let Some(failure) = startup_failure {
         return Err(failure);
     }
-    // A failure after `Running` is said too: clearing up went wrong.
-    if let Ok(Some(Status::Failed { stage, errno, message })) = status::hear(&mut status) {
+    // A failure that is reported after `Running` means that the cleanup went wrong.
+    if let Ok(Some(Status::Failed { stage, errno, message })) = status::hear(&mut status_reader) {
         return Err(explain(stage, errno, message));
     }
-    match (ended.code(), ended.signal()) {
+
+    match (exit_status.code(), exit_status.signal()) {
         (Some(code), _) => Ok(ExitCode::from(u8::try_from(code).unwrap_or(u8::MAX))),
         (None, Some(signal)) if !sweep => {
+            // The killed keeper could not clean up, so a new one does.
             through_keeper(&[], true)?;
             Err(EnterError::KeeperKilled(signal))
         }
@@ -269,11 +264,58 @@ fn with_keeper(
     }
 }
 
-/// Passes each signal on to the keeper, which knows which is the second.
-fn watch(keeper: &mut Child, signals: &SigSet) -> io::Result<std::process::ExitStatus> {
+fn spawn_keeper(orders: &KeeperOrders, arguments: &[OsString]) -> Result<Child, EnterError> {
+    let orders_json = serde_json::to_string(orders).map_err(failed_while("writing orders"))?;
+    let mut command = Command::new("/proc/self/exe");
+    command.arg(KEEPER).arg(orders_json).args(arguments);
+
+    // The keeper gets its own process group, so that a signal from the terminal reaches the node
+    // only once, through this process.
+    command.process_group(0);
+    if orders.sweep {
+        command.stdout(Stdio::null());
+    }
+    command.spawn().map_err(failed_while("starting the keeper"))
+}
+
+/// Follows the keeper's reports until the node runs, and writes the keeper's ID maps on request.
+///
+/// A failed startup is returned as `Ok(Some(_))`, because the caller must still wait for the
+/// keeper. `Err` means that the communication with the keeper broke down.
+fn await_startup(
+    keeper_pid: Pid,
+    status_reader: &mut File,
+    mut go_writer: File,
+) -> Result<Option<EnterError>, EnterError> {
     loop {
-        if let Some(ended) = keeper.try_wait()? {
-            return Ok(ended);
+        match status::hear(status_reader).map_err(failed_while("hearing from the keeper"))? {
+            Some(Status::Unshared) => {}
+            Some(Status::Running) | None => return Ok(None),
+            Some(Status::Failed { stage, errno, message }) => {
+                return Ok(Some(explain(stage, errno, message)));
+            }
+        }
+
+        let single_user_reason = match id_map::write(keeper_pid) {
+            Ok(reason) => reason,
+            Err(error) => {
+                let message = format!("writing the id maps: {error}");
+                return Ok(Some(explain(Stage::UserNamespace, error.raw_os_error(), message)));
+            }
+        };
+
+        let reply = format!("mapped:{}", single_user_reason.unwrap_or_default());
+        go_writer.write_all(reply.as_bytes()).map_err(failed_while("speaking to the keeper"))?;
+        // The keeper reads to the end of the pipe, and replacing the writer closes the pipe.
+        go_writer = File::open("/dev/null").map_err(failed_while("opening /dev/null"))?;
+    }
+}
+
+/// Waits for the keeper to exit, and forwards each signal to it. The keeper counts the signals.
+fn wait_for_keeper(keeper: &mut Child, signals: &SigSet) -> io::Result<ExitStatus> {
+    loop {
+        if let Some(exit_status) = keeper.try_wait()? {
+            return Ok(exit_status);
         }
         match signals.wait()? {
             Signal::SIGCHLD => {}
@@ -282,85 +324,94 @@ fn watch(keeper: &mut Child, signals: &SigSet) -> io::Result<std::process::ExitS
     }
 }
 
-/// SIGCHLD, and the signals that ask to end, but those that we were started to ignore (`nohup`, a
-/// shell's background).
-fn ending_signals() -> SigSet {
-    let ignored = fs::read_to_string("/proc/self/status")
-        .ok()
-        .and_then(|text| {
-            u64::from_str_radix(
-                text.lines().find_map(|line| line.strip_prefix("SigIgn:"))?.trim(),
-                16,
-            )
-            .ok()
-        })
-        .unwrap_or(0);
-    let mut set = SigSet::empty();
-    set.add(Signal::SIGCHLD);
+/// Returns SIGCHLD and the termination signals, except for those that this process was started to
+/// ignore, as under `nohup` or in the background of a shell.
+fn awaited_signals() -> SigSet {
+    let ignored_mask = ignored_signal_mask().unwrap_or(0);
+
+    let mut signals = SigSet::empty();
+    signals.add(Signal::SIGCHLD);
     for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
-        if ignored >> (signal as i32 - 1) & 1 == 0 {
-            set.add(signal);
+        let signal_bit = 1_u64 << (signal as i32 - 1);
+        if ignored_mask & signal_bit == 0 {
+            signals.add(signal);
         }
     }
-    set
+    signals
 }
 
-fn be_node(
+/// Reads the bit mask of the signals that this process ignores. The lowest bit is signal 1.
+fn ignored_signal_mask() -> Option<u64> {
+    let process_status = fs::read_to_string("/proc/self/status").ok()?;
+    let mask = process_status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
+    u64::from_str_radix(mask.trim(), 16).ok()
+}
+
+/// Sets this process up as the node, reports the outcome to the outer process, and calls `run`.
+fn run_as_node(
     orders: Orders,
     arguments: Vec<OsString>,
     run: fn(Vec<OsString>) -> ExitCode,
 ) -> ExitCode {
     name_process(c"conform-node");
     open_files::raise();
-    let mut status = match status::open_inherited(orders.status, true, false) {
-        Ok(status) => status,
+    let mut status_writer = match status::open_inherited(orders.status, true, false) {
+        Ok(writer) => writer,
         Err(error) => {
             eprintln!("redis-conformance: the node cannot report: {error}");
             return ExitCode::FAILURE;
         }
     };
-    // This /proc is still the outer one, in which the link has our number there.
-    let outside = fs::read_link("/proc/self").ok().and_then(|number| number.to_str()?.parse().ok());
-    if let Err((stage, doing, error)) = settle(&orders) {
-        status::write_status(&mut status, &Status::failed(stage, doing, &error));
+
+    // `/proc` is still the outer one, so the link holds our PID in the outer namespace.
+    let outside = fs::read_link("/proc/self").ok().and_then(|pid| pid.to_str()?.parse().ok());
+    if let Err(failure) = set_up_node(&orders) {
+        status::write_status(&mut status_writer, &failure);
         return ExitCode::FAILURE;
     }
-    // dispatch runs once a process.
+
+    // This cannot fail, because `dispatch` runs once per process.
     let _ = NODE.set(Node { orders, outside });
-    status::write_status(&mut status, &Status::Running);
-    drop(status);
+    status::write_status(&mut status_writer, &Status::Running);
+    drop(status_writer);
     run(arguments)
 }
 
-fn settle(orders: &Orders) -> Result<(), (Stage, &'static str, io::Error)> {
+/// Ties this process to the keeper, and gives it its own session, mounts and `/proc`. The error is
+/// the status to report to the outer process.
+fn set_up_node(orders: &Orders) -> Result<(), Status> {
     set_pdeathsig(Signal::SIGKILL)
-        .map_err(|error| (Stage::Start, "asking to die with the keeper", error.into()))?;
-    // The keeper may have died before it was asked; this /proc is still the outer one.
-    let keeper = Path::new("/proc").join(orders.keeper.to_string()).join("stat");
-    if start_of(&keeper).ok() != Some(orders.keeper_started) {
-        return Err((Stage::Start, "starting the node", io::Error::other("the keeper is gone")));
+        .map_err(setup_failure(Stage::Start, "asking to die with the keeper"))?;
+
+    // The keeper may have died before the call above. `/proc` is still the outer one.
+    let keeper_stat = Path::new("/proc").join(orders.keeper.to_string()).join("stat");
+    if start_of(&keeper_stat).ok() != Some(orders.keeper_started) {
+        let error = io::Error::other("the keeper is gone");
+        return Err(Status::failed(Stage::Start, "starting the node", &error));
     }
-    SigSet::empty()
-        .thread_set_mask()
-        .map_err(|error| (Stage::Start, "unblocking signals", error.into()))?;
+
+    SigSet::empty().thread_set_mask().map_err(setup_failure(Stage::Start, "unblocking signals"))?;
     // In a session of its own the node may read from the user's terminal, which belongs to another
     // process group.
-    setsid().map_err(|error| (Stage::Start, "starting a session", error.into()))?;
+    setsid().map_err(setup_failure(Stage::Start, "starting a session"))?;
+
     unshare(CloneFlags::CLONE_NEWNS)
-        .map_err(|error| (Stage::MountNamespace, "making a mount namespace", error.into()))?;
+        .map_err(setup_failure(Stage::MountNamespace, "making a mount namespace"))?;
     mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>)
-        .map_err(|error| (Stage::MountNamespace, "making mounts private", error.into()))?;
-    mount(
-        Some("proc"),
-        "/proc",
-        Some("proc"),
-        MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC,
-        None::<&str>,
-    )
-    .map_err(|error| (Stage::Proc, "mounting /proc", error.into()))
+        .map_err(setup_failure(Stage::MountNamespace, "making mounts private"))?;
+
+    let proc_flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    mount(Some("proc"), "/proc", Some("proc"), proc_flags, None::<&str>)
+        .map_err(setup_failure(Stage::Proc, "mounting /proc"))
 }
 
-/// Distinguishes a process from a later one with its id. Fails if there is none.
+/// Returns a `map_err` callback that turns a failed system call into a status report.
+fn setup_failure(stage: Stage, doing: &'static str) -> impl FnOnce(Errno) -> Status {
+    move |errno| Status::failed(stage, doing, &io::Error::from(errno))
+}
+
+/// Returns the start time of a process, which distinguishes it from a later process with the same
+/// PID. Fails if there is no such process.
 #[cfg(feature = "kube")]
 pub(in crate::targets) fn start_of_process(pid: u32) -> io::Result<u64> {
     start_of(Path::new(&format!("/proc/{pid}/stat")))

@@ -1,4 +1,7 @@
-//! Enters the node as a run does, and reports what works there, for the check of the host.
+//! Tests whether the local target works on this machine, for the host checks.
+//!
+//! A child process enters the node's namespaces as a real run does. It prints the features that
+//! work there as a JSON [`Trial`], which the parent reads.
 
 use super::{super::runtime::facts, EnterError, through_keeper};
 use crate::base::host::pods::Trial;
@@ -7,46 +10,47 @@ use std::{
     process::{Command, ExitCode, Stdio},
 };
 
-/// The hidden first argument of the process that tries.
+/// The hidden subcommand that runs the trial.
 pub(super) const ROLE: &str = "__trial";
 
-/// Tries in a new process, because only one with a single thread can enter the node.
+/// Runs the trial in a new process, because only a single-threaded process can enter the node.
 pub(crate) fn trial() -> Option<Trial> {
-    let tried = Command::new("/proc/self/exe")
+    Some(run_trial_process().unwrap_or_else(|reason| Trial::Failed { reason }))
+}
+
+fn run_trial_process() -> Result<Trial, String> {
+    let output = Command::new("/proc/self/exe")
         .arg(ROLE)
         .stdin(Stdio::null())
         .output()
-        .map_err(|error| error.to_string())
-        .and_then(|output| {
-            // If the node cannot be cleaned up, that failure follows its report.
-            let last = serde_json::Deserializer::from_slice(&output.stdout)
-                .into_iter()
-                .map_while(Result::ok)
-                .last();
-            last.ok_or_else(|| {
-                format!(
-                    "the trial ended with {}: {}",
-                    output.status,
-                    String::from_utf8_lossy(&output.stderr).trim()
-                )
-            })
-        });
-    Some(tried.unwrap_or_else(|reason| Trial::Failed { reason }))
+        .map_err(|error| error.to_string())?;
+
+    // The last report counts: if the node cannot be cleaned up, that failure follows its report.
+    let reports = serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Trial>();
+    let Some(last_report) = reports.map_while(Result::ok).last() else {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(format!("the trial ended with {}: {}", output.status, stderr.trim()));
+    };
+    Ok(last_report)
 }
 
-/// The process that tries.
+/// The entry point of the trial process. Enters the node, and prints the reason if that fails.
 pub(super) fn enter() -> ExitCode {
-    through_keeper(&[ROLE.into()], false).unwrap_or_else(|error| match error {
-        EnterError::Forbidden { what, .. } => print(&Trial::Refused { reason: what }),
-        other => print(&Trial::Failed { reason: other.to_string() }),
-    })
+    match through_keeper(&[ROLE.into()], false) {
+        Ok(exit_code) => exit_code,
+        Err(EnterError::Forbidden { what, .. }) => print(&Trial::Refused { reason: what }),
+        Err(other) => print(&Trial::Failed { reason: other.to_string() }),
+    }
 }
 
-/// Its node.
+/// Runs inside the node and prints which features work there.
 pub(super) fn report() -> ExitCode {
     print(&facts::trial())
 }
 
 fn print(trial: &Trial) -> ExitCode {
-    serde_json::to_writer(io::stdout(), trial).map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
+    match serde_json::to_writer(io::stdout(), trial) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(_) => ExitCode::FAILURE,
+    }
 }

@@ -1,4 +1,6 @@
-//! Memory control groups, one for each container, below one for the run; v1 and v2.
+//! Enforces the memory limits of containers with cgroups, v1 or v2.
+//!
+//! The run has one base cgroup. Each container with a memory limit gets a cgroup below it.
 
 use super::super::{run_directory::CGROUPS, this_node};
 use std::{
@@ -9,177 +11,212 @@ use std::{
     sync::OnceLock,
 };
 
-/// The group of one container, or of the whole run.
+/// The limit in bytes that is set to test whether limits work.
+const TEST_LIMIT: u64 = 64 << 20;
+
+/// The cgroup of one container, or of the whole run.
 #[derive(Debug)]
 pub(super) struct Cgroup {
     path: PathBuf,
-    version: CgroupVersion,
+    version: HierarchyVersion,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CgroupVersion {
-    /// The memory controller is a hierarchy of its own.
+enum HierarchyVersion {
+    /// The memory controller has its own hierarchy.
     V1,
-    /// One hierarchy for all.
+    /// One hierarchy for all controllers.
     V2,
 }
 
-/// The group of this run, made at the first call.
+/// Returns the base cgroup of this run, or the reason why there is none. The first call creates it.
 pub(super) fn base() -> Result<&'static Cgroup, &'static str> {
     static BASE: OnceLock<Result<Cgroup, String>> = OnceLock::new();
-    BASE.get_or_init(make_base).as_ref().map_err(String::as_str)
+    BASE.get_or_init(create_base).as_ref().map_err(String::as_str)
 }
 
-/// Tries the groups that this process is in, the nearest first: with v2 only one without processes
-/// of its own can give memory on.
-fn make_base() -> Result<Cgroup, String> {
-    let mounts = fs::read_to_string("/proc/self/mountinfo")
+/// Creates the base below this process's cgroup, or else below the nearest ancestor that allows it.
+///
+/// With v2, only a cgroup without processes of its own can pass the memory controller on.
+fn create_base() -> Result<Cgroup, String> {
+    let mountinfo = fs::read_to_string("/proc/self/mountinfo")
         .map_err(|error| format!("/proc/self/mountinfo: {error}"))?;
-    let own = fs::read_to_string("/proc/self/cgroup")
+    let memberships = fs::read_to_string("/proc/self/cgroup")
         .map_err(|error| format!("/proc/self/cgroup: {error}"))?;
-    let name = this_node::run_directory().file_name().unwrap_or_default().to_string_lossy();
-    let mut refused = Vec::new();
-    for (mount, group, version) in hierarchies(&mounts, &own) {
-        let mut at = Some(group.as_path());
-        while let Some(parent) = at.filter(|parent| parent.starts_with(&mount)) {
-            let path = parent.join(format!("redis-conformance-{name}"));
-            match try_base(&path, version) {
+    let run_name = this_node::run_directory().file_name().unwrap_or_default().to_string_lossy();
+
+    let mut errors = Vec::new();
+    for (mount_point, own_cgroup, version) in hierarchies(&mountinfo, &memberships) {
+        for parent in own_cgroup.ancestors().take_while(|path| path.starts_with(&mount_point)) {
+            let path = parent.join(format!("redis-conformance-{run_name}"));
+            match try_create_base(&path, version) {
                 Ok(()) => return Ok(Cgroup { path, version }),
-                Err(error) => refused.push(format!("{}: {error}", path.display())),
+                Err(error) => errors.push(format!("{}: {error}", path.display())),
             }
-            at = parent.parent();
         }
     }
-    // The nearest is the one that may be delegated to us.
-    Err(refused
-        .into_iter()
-        .next()
-        .unwrap_or_else(|| "no control group with the memory controller is mounted".into()))
+
+    // Report the nearest cgroup, because that is the one that may be delegated to us.
+    match errors.into_iter().next() {
+        Some(nearest_error) => Err(nearest_error),
+        None => Err("no control group with the memory controller is mounted".into()),
+    }
 }
 
-fn try_base(path: &Path, version: CgroupVersion) -> Result<(), String> {
-    // Written before it is made, so that the keeper finds it whenever this process ends.
-    let record = |text: &str| {
-        File::options()
-            .create(true)
-            .append(true)
-            .open(this_node::run_directory().join(CGROUPS))?
-            .write_all(text.as_bytes())
-    };
-    record(&format!("{}\n", path.display()))
-        .map_err(|error| format!("writing it down: {error}"))?;
+/// Creates a cgroup at `path`, and removes it again if memory limits do not work below it.
+fn try_create_base(path: &Path, version: HierarchyVersion) -> Result<(), String> {
+    // Record the path first, so that the keeper process finds it whenever this process ends.
+    record_for_cleanup(path).map_err(|error| format!("writing it down: {error}"))?;
     fs::create_dir(path).map_err(|error| error.to_string())?;
-    let tried = || -> Result<(), String> {
-        if version == CgroupVersion::V2 {
-            fs::write(path.join("cgroup.subtree_control"), "+memory")
-                .map_err(|error| format!("passing memory on: {error}"))?;
-        }
-        let child = Cgroup { path: path.join("tried"), version };
-        fs::create_dir(&child.path).map_err(|error| error.to_string())?;
-        let result = child
-            .limit(64 << 20)
-            .map_err(|error| format!("setting a limit: {error}"))
-            .and_then(|()| can_join(&child.path));
-        fs::remove_dir(&child.path).map_err(|error| error.to_string())?;
-        result
-    };
-    tried().inspect_err(|_| {
-        if let Err(error) = fs::remove_dir(path) {
-            tracing::debug!(%error, path = %path.display(), "left to the keeper");
-        }
-    })
+
+    let result = enable_and_test_limits(path, version);
+    if result.is_err()
+        && let Err(error) = fs::remove_dir(path)
+    {
+        tracing::debug!(%error, path = %path.display(), "left to the keeper");
+    }
+    result
 }
 
-/// Mount point, own group and version of each hierarchy that has a memory controller.
-fn hierarchies(mounts: &str, own: &str) -> Vec<(PathBuf, PathBuf, CgroupVersion)> {
-    let mut found = Vec::new();
-    for line in mounts.lines() {
-        let Some((before, after)) = line.split_once(" - ") else { continue };
-        let before: Vec<_> = before.split(' ').collect();
-        let mut after = after.split(' ');
-        let (kind, options) = (after.next().unwrap_or_default(), after.nth(1).unwrap_or_default());
-        let (Some(root), Some(mount)) = (before.get(3), before.get(4)) else { continue };
-        let version = match kind {
-            "cgroup" if options.split(',').any(|option| option == "memory") => CgroupVersion::V1,
-            "cgroup2" => CgroupVersion::V2,
-            _ => continue,
-        };
-        let group = own.lines().find_map(|line| {
-            let mut fields = line.splitn(3, ':');
-            let (number, controllers, path) = (fields.next()?, fields.next()?, fields.next()?);
-            let mine = if version == CgroupVersion::V1 {
-                controllers.split(',').any(|name| name == "memory")
-            } else {
-                number == "0"
-            };
-            mine.then_some(path)
-        });
-        let Some(group) = group else { continue };
-        let below = Path::new(group).strip_prefix(root).unwrap_or(Path::new(""));
-        found.push((PathBuf::from(mount), Path::new(mount).join(below), version));
+/// Appends `path` to the run directory's list of cgroups to remove.
+fn record_for_cleanup(path: &Path) -> io::Result<()> {
+    let list_path = this_node::run_directory().join(CGROUPS);
+    let mut list = File::options().create(true).append(true).open(list_path)?;
+    list.write_all(format!("{}\n", path.display()).as_bytes())
+}
+
+/// Enables memory limits below `base`, and checks that a process can join a child that has one.
+fn enable_and_test_limits(base: &Path, version: HierarchyVersion) -> Result<(), String> {
+    if version == HierarchyVersion::V2 {
+        fs::write(base.join("cgroup.subtree_control"), "+memory")
+            .map_err(|error| format!("passing memory on: {error}"))?;
     }
-    found
+
+    let child = Cgroup { path: base.join("tried"), version };
+    fs::create_dir(&child.path).map_err(|error| error.to_string())?;
+    let result = match child.set_limit(TEST_LIMIT) {
+        Ok(()) => try_join(&child.path),
+        Err(error) => Err(format!("setting a limit: {error}")),
+    };
+    fs::remove_dir(&child.path).map_err(|error| error.to_string())?;
+    result
+}
+
+/// Returns the mount point, this process's cgroup and the version of each hierarchy that can have a
+/// memory controller.
+///
+/// The arguments are the contents of `/proc/self/mountinfo` and `/proc/self/cgroup`.
+fn hierarchies(mountinfo: &str, memberships: &str) -> Vec<(PathBuf, PathBuf, HierarchyVersion)> {
+    let mut hierarchies = Vec::new();
+    for line in mountinfo.lines() {
+        // A line is `ID PARENT DEVICE ROOT MOUNT_POINT … - TYPE SOURCE OPTIONS`.
+        let Some((mount, file_system)) = line.split_once(" - ") else { continue };
+        let mount_fields: Vec<&str> = mount.split(' ').collect();
+        let [_, _, _, root, mount_point, ..] = mount_fields[..] else { continue };
+        let Some(version) = hierarchy_version(file_system) else { continue };
+        let Some(own_cgroup) = own_cgroup(memberships, version) else { continue };
+
+        let below_mount = Path::new(own_cgroup).strip_prefix(root).unwrap_or(Path::new(""));
+        let own_directory = Path::new(mount_point).join(below_mount);
+        hierarchies.push((PathBuf::from(mount_point), own_directory, version));
+    }
+    hierarchies
+}
+
+/// Reads a mount's `TYPE SOURCE OPTIONS`. Returns `None` unless it is v2 or v1's memory hierarchy.
+fn hierarchy_version(file_system: &str) -> Option<HierarchyVersion> {
+    let mut fields = file_system.split(' ');
+    let kind = fields.next().unwrap_or_default();
+    let options = fields.nth(1).unwrap_or_default();
+    match kind {
+        "cgroup" if lists_memory(options) => Some(HierarchyVersion::V1),
+        "cgroup2" => Some(HierarchyVersion::V2),
+        _ => None,
+    }
+}
+
+/// Finds this process's cgroup among lines of the form `HIERARCHY_ID:CONTROLLERS:PATH`.
+fn own_cgroup(memberships: &str, version: HierarchyVersion) -> Option<&str> {
+    for line in memberships.lines() {
+        let fields: Vec<&str> = line.splitn(3, ':').collect();
+        let [hierarchy_id, controllers, path] = fields[..] else { continue };
+        let is_wanted_hierarchy = match version {
+            HierarchyVersion::V1 => lists_memory(controllers),
+            HierarchyVersion::V2 => hierarchy_id == "0",
+        };
+        if is_wanted_hierarchy {
+            return Some(path);
+        }
+    }
+    None
+}
+
+fn lists_memory(comma_separated: &str) -> bool {
+    comma_separated.split(',').any(|name| name == "memory")
 }
 
 impl Cgroup {
-    /// A group with this limit in bytes.
+    /// Creates a cgroup below the run's base, with a memory limit in bytes.
     pub(super) fn create(name: &str, limit: u64) -> io::Result<Self> {
         let base = base().map_err(io::Error::other)?;
-        let group = Self { path: base.path.join(name), version: base.version };
-        fs::create_dir(&group.path)?;
-        group.limit(limit)?;
-        Ok(group)
+        let cgroup = Self { path: base.path.join(name), version: base.version };
+        fs::create_dir(&cgroup.path)?;
+        cgroup.set_limit(limit)?;
+        Ok(cgroup)
     }
 
     pub(super) fn path(&self) -> &Path {
         &self.path
     }
 
-    fn limit(&self, bytes: u64) -> io::Result<()> {
-        let set = |file: &str, value: &str| match fs::write(self.path.join(file), value) {
-            // Swap is not counted, or there is none.
-            Err(error)
-                if file.contains("sw")
-                    && matches!(
-                        error.kind(),
-                        io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied
-                    ) =>
-            {
-                Ok(())
-            }
-            other => other,
-        };
+    fn set_limit(&self, bytes: u64) -> io::Result<()> {
+        let bytes = bytes.to_string();
         match self.version {
-            CgroupVersion::V1 => {
-                set("memory.limit_in_bytes", &bytes.to_string())?;
-                set("memory.memsw.limit_in_bytes", &bytes.to_string())
+            HierarchyVersion::V1 => {
+                self.write_setting("memory.limit_in_bytes", &bytes)?;
+                self.write_swap_setting("memory.memsw.limit_in_bytes", &bytes)
             }
-            CgroupVersion::V2 => {
-                // As the kubelet has it: the kernel ends all of the container, and not one process
-                // of it.
-                set("memory.oom.group", "1")?;
-                set("memory.max", &bytes.to_string())?;
-                set("memory.swap.max", "0")
+            HierarchyVersion::V2 => {
+                // Like the kubelet, have the kernel kill the whole container, not just one process.
+                self.write_setting("memory.oom.group", "1")?;
+                self.write_setting("memory.max", &bytes)?;
+                self.write_swap_setting("memory.swap.max", "0")
             }
         }
     }
 
-    /// Whether the kernel has killed one of its processes for memory.
+    fn write_setting(&self, file: &str, value: &str) -> io::Result<()> {
+        fs::write(self.path.join(file), value)
+    }
+
+    fn write_swap_setting(&self, file: &str, value: &str) -> io::Result<()> {
+        let Err(error) = self.write_setting(file, value) else { return Ok(()) };
+        match error.kind() {
+            // The machine has no swap, or does not account for it.
+            io::ErrorKind::NotFound | io::ErrorKind::PermissionDenied => Ok(()),
+            _ => Err(error),
+        }
+    }
+
+    /// Whether the OOM killer has killed a process of this cgroup.
     pub(super) fn killed(&self) -> bool {
-        let file =
-            if self.version == CgroupVersion::V1 { "memory.oom_control" } else { "memory.events" };
-        fs::read_to_string(self.path.join(file)).is_ok_and(|text| {
-            text.lines()
-                .any(|line| line.strip_prefix("oom_kill ").is_some_and(|count| count.trim() != "0"))
-        })
+        let file = match self.version {
+            HierarchyVersion::V1 => "memory.oom_control",
+            HierarchyVersion::V2 => "memory.events",
+        };
+        let Ok(counters) = fs::read_to_string(self.path.join(file)) else { return false };
+        counters
+            .lines()
+            .filter_map(|line| line.strip_prefix("oom_kill "))
+            .any(|count| count.trim() != "0")
     }
 }
 
-/// The hidden argument of a process that only tries to join a control group.
+/// The hidden subcommand that only tries to join a cgroup.
 pub(in crate::targets::local) const PROBE: &str = "__probe";
 
-/// Whether a process of ours may join the control group.
-fn can_join(cgroup: &Path) -> Result<(), String> {
+/// Checks that a child process can join `cgroup`.
+fn try_join(cgroup: &Path) -> Result<(), String> {
     let output = Command::new("/proc/self/exe")
         .arg(PROBE)
         .arg(cgroup)
@@ -193,7 +230,7 @@ fn can_join(cgroup: &Path) -> Result<(), String> {
     }
 }
 
-/// The process that tries.
+/// The entry point of [`PROBE`]. Moves this process into `cgroup`, or prints why it cannot.
 pub(in crate::targets::local) fn probe(cgroup: &str) -> ExitCode {
     match fs::write(Path::new(cgroup).join("cgroup.procs"), "0") {
         Ok(()) => ExitCode::SUCCESS,
@@ -211,7 +248,8 @@ mod tests {
     #[test]
     fn memory_over_the_limit_ends_the_whole_container() -> io::Result<()> {
         let folder = tempfile::tempdir()?;
-        Cgroup { path: folder.path().to_owned(), version: CgroupVersion::V2 }.limit(1 << 20)?;
+        Cgroup { path: folder.path().to_owned(), version: HierarchyVersion::V2 }
+            .set_limit(1 << 20)?;
         assert_eq!(fs::read_to_string(folder.path().join("memory.oom.group"))?, "1");
         Ok(())
     }
@@ -228,13 +266,16 @@ mod tests {
             [(
                 "/sys/fs/cgroup/memory".into(),
                 "/sys/fs/cgroup/memory/a/b".into(),
-                CgroupVersion::V1
+                HierarchyVersion::V1
             )]
         );
         let v2 = hierarchies(
             "30 24 0:26 /docker/x /sys/fs/cgroup rw - cgroup2 cgroup2 rw\n",
             "0::/docker/x/y\n",
         );
-        assert_eq!(v2, [("/sys/fs/cgroup".into(), "/sys/fs/cgroup/y".into(), CgroupVersion::V2)]);
+        assert_eq!(
+            v2,
+            [("/sys/fs/cgroup".into(), "/sys/fs/cgroup/y".into(), HierarchyVersion::V2)]
+        );
     }
 }

@@ -1,8 +1,9 @@
-//! The hidden roles `__init` and `__exec`: a fresh process of this program that becomes a
-//! container's, or joins one.
+//! The hidden subcommands `__init` and `__exec`, with which a new process of this program starts a
+//! container or joins one.
 //!
-//! `__init` is born as PID 1 of the container's PID namespace and in the pod's namespaces; it makes
-//! its mounts and becomes the command.
+//! `__init` starts as PID 1 of the container's PID namespace, inside the pod's namespaces. It sets
+//! up the mounts and then replaces itself with the container's command. `__exec` enters a running
+//! container and replaces itself with another command. Both return only if they fail.
 
 use super::{
     mounts,
@@ -32,125 +33,155 @@ use std::{
     process::{Command, ExitCode},
 };
 
-/// The hidden argument that starts a container.
+/// The hidden subcommand that starts a container.
 pub(in crate::targets::local) const INIT: &str = "__init";
-/// The hidden argument that joins one.
+/// The hidden subcommand that runs a command in an existing container.
 pub(in crate::targets::local) const EXEC: &str = "__exec";
-/// Where a command is looked for when the environment does not say.
+/// The search path for commands if the environment has no `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
+const UMASK: Mode = Mode::from_bits_truncate(0o022);
+/// The execute bits of owner, group and others.
+const EXECUTE_BITS: u32 = 0o111;
 
-/// Becomes a container. Standard output is where a refusal goes, standard error is the container's
-/// log.
-pub(in crate::targets::local) fn init(plan: &str) -> ExitCode {
-    match start(Path::new(plan)) {
-        Ok((mut answer, refusal)) => report_refusal(&mut answer, &refusal),
-        Err(error) => report_refusal(&mut io::stdout(), &StartError::from(error)),
-    }
+/// The entry point of [`INIT`].
+///
+/// A start error is written to standard output. Standard error is the container's log.
+pub(in crate::targets::local) fn init(plan_file: &str) -> ExitCode {
+    let (plan, mut error_pipe) = match prepare_init(Path::new(plan_file)) {
+        Ok(prepared) => prepared,
+        Err(error) => return report_error(&mut io::stdout(), &StartError::from(error)),
+    };
+
+    let error = match mounts::enter(&plan) {
+        Ok(()) => exec_command(&plan, &plan.spec.command, &[]),
+        Err(error) => mount_error(error),
+    };
+    report_error(&mut error_pipe, &error)
 }
 
-/// Joins a container. Input and output are the command's own; a refusal goes to a file.
-pub(in crate::targets::local) fn exec(joining: &str) -> ExitCode {
-    let read = || -> io::Result<(Joining, File)> {
-        let joining: Joining = serde_json::from_slice(&fs::read(joining)?)?;
-        let answer = File::create(&joining.answer)?;
-        Ok((joining, answer))
-    };
-    match read() {
-        Ok((joining, mut answer)) => report_refusal(&mut answer, &join(&joining)),
+/// The entry point of [`EXEC`].
+///
+/// The standard streams belong to the command, so a start error is written to a file.
+pub(in crate::targets::local) fn exec(request_file: &str) -> ExitCode {
+    let (request, mut error_file) = match prepare_exec(Path::new(request_file)) {
+        Ok(prepared) => prepared,
         Err(error) => {
             eprintln!("redis-conformance: cannot join the container: {error}");
-            ExitCode::from(128)
+            return ExitCode::from(128);
         }
-    }
+    };
+
+    let error = match enter_container(&request) {
+        Ok(plan) => exec_command(&plan, &request.command, &request.environment),
+        Err(error) => StartError::from(error),
+    };
+    report_error(&mut error_file, &error)
 }
 
-/// Writes down why the command does not run, and gives the exit code that says so.
-fn report_refusal(to: &mut impl Write, refusal: &StartError) -> ExitCode {
-    // If nobody listens, the exit code still says it.
-    if let Ok(line) = serde_json::to_string(refusal) {
-        let _ = to.write_all(line.as_bytes());
-        let _ = to.flush();
+/// Writes `error` as JSON and returns the matching exit code.
+fn report_error(output: &mut impl Write, error: &StartError) -> ExitCode {
+    // A failed write is ignored, because the exit code still reports the error.
+    if let Ok(json) = serde_json::to_string(error) {
+        let _ = output.write_all(json.as_bytes());
+        let _ = output.flush();
     }
-    ExitCode::from(refusal.code())
+    ExitCode::from(error.code())
 }
 
-fn start(plan: &Path) -> io::Result<(File, StartError)> {
-    let plan: Plan = serde_json::from_slice(&fs::read(plan)?)?;
-    // What is made here is seen in the container, whichever user started us.
-    umask(Mode::from_bits_truncate(0o022));
-    let answer = dup(io::stdout())?;
-    fcntl(&answer, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
+/// Reads the plan, redirects the standard streams, joins the cgroup and creates the container's own
+/// namespaces. Returns the plan and the original standard output, which closes on exec.
+fn prepare_init(plan_file: &Path) -> io::Result<(Plan, File)> {
+    let plan: Plan = serde_json::from_slice(&fs::read(plan_file)?)?;
+    // The container sees the files created here, so their modes must not depend on our caller.
+    umask(UMASK);
+
+    let error_pipe = dup(io::stdout())?;
+    fcntl(&error_pipe, FcntlArg::F_SETFD(FdFlag::FD_CLOEXEC))?;
     dup2_stdin(File::open("/dev/null")?)?;
     dup2_stdout(io::stderr())?;
+
     join_cgroup(&plan)?;
     unshare(CloneFlags::CLONE_NEWNS | CloneFlags::CLONE_NEWCGROUP)?;
-    let refusal = match mounts::enter(&plan) {
-        Ok(()) => become_command(&plan, &plan.spec.command, &[]),
-        Err(error)
-            if matches!(
-                error.kind(),
-                io::ErrorKind::NotADirectory | io::ErrorKind::ReadOnlyFilesystem
-            ) =>
-        {
-            StartError::Impossible(error.to_string())
-        }
-        Err(error) => error.into(),
-    };
-    Ok((answer.into(), refusal))
+    Ok((plan, error_pipe.into()))
 }
 
-fn join(joining: &Joining) -> StartError {
-    let prepared = || -> io::Result<Plan> {
-        let plan: Plan = serde_json::from_slice(&fs::read(&joining.plan)?)?;
-        let mounts = File::open(format!("/proc/{}/ns/mnt", joining.pid))?;
-        // In this order: systemd mounts cgroup v2 with `nsdelegate`, which lets no process move in
-        // from outside its cgroup namespace.
-        join_cgroup(&plan)?;
-        setns(
-            File::open(format!("/proc/{}/ns/cgroup", joining.pid))?,
-            CloneFlags::CLONE_NEWCGROUP,
-        )?;
-        setns(mounts, CloneFlags::CLONE_NEWNS)?;
-        Ok(plan)
-    };
-    match prepared() {
-        Ok(plan) => become_command(&plan, &joining.command, &joining.environment),
-        Err(error) => error.into(),
+/// Separates mounts that the specification makes impossible from failures of the runtime.
+fn mount_error(error: io::Error) -> StartError {
+    match error.kind() {
+        io::ErrorKind::NotADirectory | io::ErrorKind::ReadOnlyFilesystem => {
+            StartError::Impossible(error.to_string())
+        }
+        _ => error.into(),
     }
+}
+
+/// Reads the request and creates the file that receives a start error.
+fn prepare_exec(request_file: &Path) -> io::Result<(Joining, File)> {
+    let request: Joining = serde_json::from_slice(&fs::read(request_file)?)?;
+    let error_file = File::create(&request.answer)?;
+    Ok((request, error_file))
+}
+
+/// Joins the container's cgroup and its cgroup and mount namespaces. Returns the container's plan.
+fn enter_container(request: &Joining) -> io::Result<Plan> {
+    let plan: Plan = serde_json::from_slice(&fs::read(&request.plan)?)?;
+    let mount_namespace = File::open(format!("/proc/{}/ns/mnt", request.pid))?;
+
+    // The order matters: systemd mounts cgroup v2 with `nsdelegate`, which lets no process move in
+    // from outside its cgroup namespace.
+    join_cgroup(&plan)?;
+    let cgroup_namespace = File::open(format!("/proc/{}/ns/cgroup", request.pid))?;
+    setns(cgroup_namespace, CloneFlags::CLONE_NEWCGROUP)?;
+    setns(mount_namespace, CloneFlags::CLONE_NEWNS)?;
+    Ok(plan)
 }
 
 fn join_cgroup(plan: &Plan) -> io::Result<()> {
-    match &plan.cgroup {
-        Some(cgroup) => fs::write(cgroup.join("cgroup.procs"), "0").map_err(|error| {
-            io::Error::new(error.kind(), format!("joining {}: {error}", cgroup.display()))
-        }),
-        None => Ok(()),
-    }
+    let Some(cgroup) = &plan.cgroup else { return Ok(()) };
+    fs::write(cgroup.join("cgroup.procs"), "0").map_err(|error| {
+        io::Error::new(error.kind(), format!("joining {}: {error}", cgroup.display()))
+    })
 }
 
-/// Takes on user, rights and environment and becomes the command; it returns only when that failed.
-fn become_command(plan: &Plan, command: &[String], environment: &[(String, String)]) -> StartError {
-    if let Err(refusal) = take_on(plan) {
-        return refusal;
+/// Replaces this process with `command`, under the container's user, privileges and environment.
+/// Returns only if that fails.
+fn exec_command(
+    plan: &Plan,
+    command: &[String],
+    extra_environment: &[(String, String)],
+) -> StartError {
+    if let Err(error) = set_up_process(plan) {
+        return error;
     }
+
     let mut variables = plan.spec.environment.clone();
-    variables.extend_from_slice(environment);
+    variables.extend_from_slice(extra_environment);
     if !variables.iter().any(|(name, _)| name == "HOME") {
-        variables.push(("HOME".into(), home(plan.spec.user.0)));
+        let (uid, ..) = plan.spec.user;
+        variables.push(("HOME".into(), home_directory(uid)));
     }
-    let path = variables
-        .iter()
-        .rev()
-        .find(|(name, _)| name == "PATH")
-        .map_or(DEFAULT_PATH, |(_, value)| value.as_str());
+
     let Some((name, arguments)) = command.split_first() else {
         return StartError::Impossible("no command is given".into());
     };
-    let program = match find(name, path) {
+    let program = match find_program(name, search_path(&variables)) {
         Ok(program) => program,
-        Err(refusal) => return refusal,
+        Err(error) => return error,
     };
+
     let error = Command::new(program).arg0(name).args(arguments).env_clear().envs(variables).exec();
+    exec_error(name, &error)
+}
+
+/// Returns the last value of `PATH`, or the default.
+fn search_path(variables: &[(String, String)]) -> &str {
+    match variables.iter().rfind(|(name, _)| name == "PATH") {
+        Some((_, value)) => value.as_str(),
+        None => DEFAULT_PATH,
+    }
+}
+
+fn exec_error(name: &str, error: &io::Error) -> StartError {
     match error.raw_os_error().map(Errno::from_raw) {
         Some(Errno::ENOENT) => {
             StartError::NotFound(format!("exec: \"{name}\": no such file or directory"))
@@ -165,84 +196,115 @@ fn become_command(plan: &Plan, command: &[String], environment: &[(String, Strin
     }
 }
 
-fn take_on(plan: &Plan) -> Result<(), StartError> {
-    let failed =
-        |doing: &'static str| move |error: Errno| StartError::Failed(format!("{doing}: {error}"));
-    SigSet::empty().thread_set_mask().map_err(failed("unblocking signals"))?;
-    umask(Mode::from_bits_truncate(0o022));
-    setsid().map_err(failed("starting a session"))?;
-    chdir(&plan.spec.directory).map_err(|error| match error {
-        Errno::ENOTDIR | Errno::EACCES | Errno::ENOENT => StartError::Impossible(format!(
-            "chdir to \"{}\": {error}",
-            plan.spec.directory.display()
-        )),
-        _ => StartError::Failed(format!("chdir to \"{}\": {error}", plan.spec.directory.display())),
-    })?;
-    let (uid, gid, ref groups) = plan.spec.user;
-    let impossible = |what: &str, error: Errno| match error {
-        Errno::EINVAL => {
-            StartError::Impossible(format!("{what} does not exist on this machine: {error}"))
-        }
-        _ => StartError::Failed(format!("becoming {what}: {error}")),
-    };
-    if plan.set_groups {
-        let groups: Vec<_> = groups.iter().copied().map(Gid::from_raw).collect();
-        setgroups(&groups)
-            .map_err(|error| impossible(&format!("one of the groups {groups:?}"), error))?;
-    }
-    let (group, user) = (Gid::from_raw(gid), Uid::from_raw(uid));
-    setresgid(group, group, group).map_err(|error| impossible(&format!("group {gid}"), error))?;
-    let (drop, add) = &plan.spec.capabilities;
-    bound(&root::capabilities(drop, add))
-        .map_err(|error| StartError::Failed(format!("giving up capabilities: {error}")))?;
-    setresuid(user, user, user).map_err(|error| impossible(&format!("user {uid}"), error))?;
+/// Gives this process its own session and the container's working directory, user and privileges.
+fn set_up_process(plan: &Plan) -> Result<(), StartError> {
+    SigSet::empty().thread_set_mask().map_err(|error| failed("unblocking signals", error))?;
+    umask(UMASK);
+    setsid().map_err(|error| failed("starting a session", error))?;
+
+    enter_working_directory(&plan.spec.directory)?;
+    switch_user(plan)?;
+
     if plan.spec.no_new_privileges {
-        prctl::set_no_new_privs().map_err(failed("giving up new privileges"))?;
+        prctl::set_no_new_privs().map_err(|error| failed("giving up new privileges", error))?;
     }
     Ok(())
 }
 
-/// Keeps only these in the bounding set: root has them after exec, every other user has none.
-fn bound(keep: &[String]) -> Result<(), caps::errors::CapsError> {
-    let keep: Vec<Capability> =
-        keep.iter().filter_map(|name| format!("CAP_{name}").parse().ok()).collect();
+fn failed(action: &str, error: Errno) -> StartError {
+    StartError::Failed(format!("{action}: {error}"))
+}
+
+fn enter_working_directory(directory: &Path) -> Result<(), StartError> {
+    let Err(error) = chdir(directory) else { return Ok(()) };
+    let message = format!("chdir to \"{}\": {error}", directory.display());
+    match error {
+        Errno::ENOTDIR | Errno::EACCES | Errno::ENOENT => Err(StartError::Impossible(message)),
+        _ => Err(StartError::Failed(message)),
+    }
+}
+
+/// Sets the groups, the capabilities and the user. The user comes last, because the other changes
+/// need root's privileges.
+fn switch_user(plan: &Plan) -> Result<(), StartError> {
+    let (uid, gid, ref supplementary_gids) = plan.spec.user;
+
+    if plan.set_groups {
+        let groups: Vec<_> = supplementary_gids.iter().copied().map(Gid::from_raw).collect();
+        setgroups(&groups)
+            .map_err(|error| identity_error(&format!("one of the groups {groups:?}"), error))?;
+    }
+    let group = Gid::from_raw(gid);
+    setresgid(group, group, group)
+        .map_err(|error| identity_error(&format!("group {gid}"), error))?;
+
+    let (dropped, added) = &plan.spec.capabilities;
+    restrict_capabilities(&root::capabilities(dropped, added))
+        .map_err(|error| StartError::Failed(format!("giving up capabilities: {error}")))?;
+
+    let user = Uid::from_raw(uid);
+    setresuid(user, user, user).map_err(|error| identity_error(&format!("user {uid}"), error))
+}
+
+/// Explains a failed switch to `identity`, which names a user or a group.
+fn identity_error(identity: &str, error: Errno) -> StartError {
+    match error {
+        Errno::EINVAL => {
+            StartError::Impossible(format!("{identity} does not exist on this machine: {error}"))
+        }
+        _ => StartError::Failed(format!("becoming {identity}: {error}")),
+    }
+}
+
+/// Keeps only the named capabilities in the bounding set. After exec, root has these and every
+/// other user has none.
+fn restrict_capabilities(names: &[String]) -> Result<(), caps::errors::CapsError> {
+    let allowed: Vec<Capability> =
+        names.iter().filter_map(|name| format!("CAP_{name}").parse().ok()).collect();
     for capability in caps::runtime::thread_all_supported() {
-        if !keep.contains(&capability) {
+        if !allowed.contains(&capability) {
             caps::drop(None, CapSet::Bounding, capability)?;
         }
     }
     caps::clear(None, CapSet::Inheritable)
 }
 
-fn home(uid: u32) -> String {
+/// Returns the user's home according to the container's `/etc/passwd`, or `/` if it names none.
+fn home_directory(uid: u32) -> String {
+    const UID_FIELD: usize = 2;
+    const HOME_FIELD: usize = 5;
+
     let uid = uid.to_string();
-    fs::read_to_string("/etc/passwd")
-        .unwrap_or_default()
-        .lines()
-        .find_map(|line| {
-            let fields: Vec<_> = line.split(':').collect();
-            (fields.get(2) == Some(&uid.as_str()))
-                .then(|| fields.get(5).map_or_else(|| "/".to_owned(), |home| (*home).to_owned()))
-        })
-        .unwrap_or_else(|| "/".into())
+    let passwd = fs::read_to_string("/etc/passwd").unwrap_or_default();
+    for line in passwd.lines() {
+        let fields: Vec<&str> = line.split(':').collect();
+        if fields.get(UID_FIELD) == Some(&uid.as_str()) {
+            return fields.get(HOME_FIELD).copied().unwrap_or("/").to_owned();
+        }
+    }
+    "/".to_owned()
 }
 
-fn find(name: &str, path: &str) -> Result<PathBuf, StartError> {
+/// Looks a program up in `search_path`, unless its name is a path already.
+fn find_program(name: &str, search_path: &str) -> Result<PathBuf, StartError> {
     if name.contains('/') {
         return Ok(PathBuf::from(name));
     }
-    let mut forbidden = false;
-    for directory in path.split(':').filter(|directory| !directory.is_empty()) {
+
+    let mut found_non_executable = false;
+    for directory in search_path.split(':').filter(|directory| !directory.is_empty()) {
         let candidate = Path::new(directory).join(name);
-        match fs::metadata(&candidate) {
-            Ok(metadata) if metadata.is_file() && metadata.permissions().mode() & 0o111 != 0 => {
-                return Ok(candidate);
-            }
-            Ok(metadata) if metadata.is_file() => forbidden = true,
-            _ => {}
+        let Ok(metadata) = fs::metadata(&candidate) else { continue };
+        if !metadata.is_file() {
+            continue;
         }
+        if metadata.permissions().mode() & EXECUTE_BITS != 0 {
+            return Ok(candidate);
+        }
+        found_non_executable = true;
     }
-    if forbidden {
+
+    if found_non_executable {
         return Err(StartError::NotPermitted(format!("exec: \"{name}\": permission denied")));
     }
     Err(StartError::NotFound(format!("exec: \"{name}\": executable file not found in $PATH")))

@@ -1,4 +1,4 @@
-//! What this machine lets us do, found by trying once.
+//! Detects which optional features of the local target work on this machine, by trying them.
 
 use super::{super::this_node, cgroup};
 use crate::base::host::{find_program, pods};
@@ -20,7 +20,7 @@ pub enum CgroupVersion {
     None,
 }
 
-/// What can be had here; each `Err` says why not, and how to get it.
+/// The optional features of this machine. An `Err` says why a feature is missing and how to get it.
 #[derive(Clone, Debug)]
 pub struct Facts {
     /// Processes run under the user and group that they ask for.
@@ -29,34 +29,40 @@ pub struct Facts {
     pub memory_limit: Result<(), String>,
 }
 
-/// What can be had here; tried at the first call, within some milliseconds. Only in the node.
+/// Returns the features that work on this machine. Call it only inside the node.
+///
+/// The first call tries them, which takes a few milliseconds.
 #[must_use]
 pub fn facts() -> &'static Facts {
     static FACTS: OnceLock<Facts> = OnceLock::new();
-    let memory_limit = || {
-        cgroup::base()
-            .map(|_| ())
-            .map_err(|reason| format!("{reason}; `redis-conformance doctor` shows the fix"))
-    };
-    FACTS.get_or_init(|| Facts { run_as_user: try_user(), memory_limit: memory_limit() })
+    FACTS.get_or_init(|| Facts { run_as_user: try_other_user(), memory_limit: try_memory_limit() })
 }
 
-/// The same for the check of the host, which adds the remedies.
+/// Tries the same features as [`facts`] for the host checks, which add their own remedies.
 pub(in crate::targets::local) fn trial() -> pods::Trial {
     pods::Trial::Entered {
-        no_other_users: try_user().err(),
+        no_other_users: try_other_user().err(),
         no_memory_limits: cgroup::base().err().map(str::to_owned),
     }
 }
 
-fn try_user() -> Result<(), String> {
+fn try_memory_limit() -> Result<(), String> {
+    match cgroup::base() {
+        Ok(_) => Ok(()),
+        Err(reason) => Err(format!("{reason}; `redis-conformance doctor` shows the fix")),
+    }
+}
+
+/// Checks that other user ids exist in the node, by giving a file to one of them.
+fn try_other_user() -> Result<(), String> {
     if let Some(reason) = this_node::single_user() {
         return Err(format!("this user can use only its own id here: {reason}"));
     }
+
     let file = this_node::run_directory().join("tried-user");
-    let tried = fs::write(&file, "").and_then(|()| chown(&file, Some(999), Some(1000)));
+    let chowned = fs::write(&file, "").and_then(|()| chown(&file, Some(999), Some(1000)));
     let removed = fs::remove_file(&file);
-    tried.and(removed).map_err(|error| {
+    chowned.and(removed).map_err(|error| {
         format!(
             "a file cannot be given to user 999: {error}; run with --target docker, or as a user \
              with a range in /etc/subuid"
@@ -64,7 +70,7 @@ fn try_user() -> Result<(), String> {
     })
 }
 
-/// The program `nft`, which ordinary users often do not have in their PATH.
+/// Returns the path of `nft`, which ordinary users often do not have in their PATH.
 pub(in crate::targets::local) fn nft() -> Option<&'static Path> {
     static NFT: OnceLock<Option<PathBuf>> = OnceLock::new();
     NFT.get_or_init(|| find_program("nft")).as_deref()

@@ -1,5 +1,7 @@
-//! Running commands in a container that is there: its namespaces, user, rights and environment, as
-//! `kubectl exec`.
+//! Runs commands in a running container, like `kubectl exec`.
+//!
+//! A command gets the container's namespaces, user, privileges and environment. This file spawns
+//! the hidden subcommand `__exec` (see `container`) and collects its output.
 
 use super::{container, plan::Joining, processes, running::Running, start_error::StartError};
 use crate::targets::{Attached, ExecOutput};
@@ -8,20 +10,21 @@ use std::{
     fs::{self, File},
     io,
     os::unix::process::ExitStatusExt,
-    path::PathBuf,
+    path::{Path, PathBuf},
     process::Stdio,
     sync::atomic::Ordering,
     time::Duration,
 };
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWriteExt},
-    process::{Child, Command},
+    process::{Child, ChildStdin, Command},
 };
 
-/// What a command that has ended may leave holding its output; then the output is cut.
-const LINGER: Duration = Duration::from_secs(2);
+/// How long output is still read after a command has exited. Its background processes may keep the
+/// pipes open forever.
+const OUTPUT_GRACE_PERIOD: Duration = Duration::from_secs(2);
 
-/// Why a command was not run to its end.
+/// Why a command did not run to completion.
 #[derive(Debug, thiserror::Error)]
 pub enum ExecError {
     /// There is no such program in the container; 127 in a shell.
@@ -33,99 +36,54 @@ pub enum ExecError {
     /// The container has ended.
     #[error("the container is not running")]
     NotRunning,
-    /// It took too long and was ended with everything it had started.
+    /// The command took too long and was killed, with all processes that it had started.
     #[error("the command did not end within {after:?}")]
     TimedOut {
-        /// The limit.
+        /// The timeout.
         after: Duration,
     },
-    /// Our own work failed.
+    /// The runtime itself failed.
     #[error("running a command in the container: {0}")]
     Failed(#[from] io::Error),
 }
 
-struct Joined {
+/// A command that was spawned in a container. Dropping it removes its two files.
+struct ExecProcess {
     child: Child,
-    answer: PathBuf,
-    orders: PathBuf,
+    /// Receives the [`StartError`] if the command cannot start.
+    error_file: PathBuf,
+    /// Holds the [`Joining`] that the process reads.
+    request_file: PathBuf,
 }
 
-impl Drop for Joined {
+impl Drop for ExecProcess {
     fn drop(&mut self) {
-        for path in [&self.orders, &self.answer] {
+        for path in [&self.request_file, &self.error_file] {
             if let Err(error) = fs::remove_file(path) {
-                // It goes with the container, at the latest.
-                tracing::trace!(%error, path = %path.display(), "left until the container is removed");
+                tracing::trace!(
+                    %error,
+                    path = %path.display(),
+                    "left until the container is removed"
+                );
             }
         }
     }
 }
 
-impl Joined {
-    /// Why it did not start, if it did not.
-    fn refusal(&self) -> Option<StartError> {
-        serde_json::from_slice(&fs::read(&self.answer).ok()?).ok()
+impl ExecProcess {
+    /// Returns the reason why the command did not start, or `None` if it started.
+    fn start_error(&self) -> Option<StartError> {
+        let json = fs::read(&self.error_file).ok()?;
+        serde_json::from_slice(&json).ok()
     }
 }
 
 impl Running {
-    async fn join(
-        &self,
-        command: &[String],
-        environment: &[(String, String)],
-        input: Stdio,
-        errors: Stdio,
-    ) -> Result<Joined, ExecError> {
-        if self.exit().is_some() {
-            return Err(ExecError::NotRunning);
-        }
-        let _starting = self.inner.starting.read().await;
-        let number = self.inner.joined.fetch_add(1, Ordering::Relaxed);
-        let base = self.inner.directory.join("joining").join(number.to_string());
-        let (orders, answer) = (base.with_extension("json"), base.with_extension("answer"));
-        let joining = Joining {
-            plan: self.inner.directory.join("plan.json"),
-            pid: self.inner.pid,
-            command: command.to_vec(),
-            environment: environment.to_vec(),
-            answer: answer.clone(),
-        };
-        let (pid, to) = (self.inner.pid, orders.clone());
-        let spawned = self
-            .inner
-            .namespaces
-            .inside(move || {
-                fs::write(&to, serde_json::to_vec(&joining)?)?;
-                setns(File::open(format!("/proc/{pid}/ns/pid"))?, CloneFlags::CLONE_NEWPID)?;
-                // If the caller is gone, nothing waits for it any more.
-                Command::new("/proc/self/exe")
-                    .arg(container::EXEC)
-                    .arg(to)
-                    .stdin(input)
-                    .stdout(Stdio::piped())
-                    .stderr(errors)
-                    .kill_on_drop(true)
-                    .spawn()
-            })
-            .await;
-        match spawned {
-            Ok(child) => Ok(Joined { child, answer, orders }),
-            // Its namespaces go when it goes.
-            Err(_)
-                if processes::process(self.inner.pid)
-                    .is_none_or(|process| process.state == 'Z') =>
-            {
-                Err(ExecError::NotRunning)
-            }
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    /// Runs a command and waits for its end, or for `timeout`, after which it is killed with
-    /// everything it has started.
+    /// Runs a command and waits until it exits. After `timeout`, the command is killed with all
+    /// processes that it has started.
     ///
     /// # Errors
-    /// [`ExecError`]; a command that ran and failed is an [`ExecOutput`] with its code.
+    /// See [`ExecError`]. A command that ran and failed is an [`ExecOutput`] with its exit code.
     pub async fn exec(
         &self,
         command: &[String],
@@ -134,34 +92,18 @@ impl Running {
         timeout: Option<Duration>,
     ) -> Result<ExecOutput, ExecError> {
         let input = if stdin.is_empty() { Stdio::null() } else { Stdio::piped() };
-        let mut joined = self.join(command, environment, input, Stdio::piped()).await?;
-        let pid = joined.child.id().and_then(|pid| i32::try_from(pid).ok());
+        let mut process = self.spawn_command(command, environment, input, Stdio::piped()).await?;
+
         let output = match timeout {
-            None => finish(&mut joined.child, stdin).await?,
-            Some(after) => {
-                match tokio::time::timeout(after, finish(&mut joined.child, stdin)).await {
-                    Ok(output) => output?,
-                    Err(_) => {
-                        if let Some(pid) = pid {
-                            processes::kill_tree(&self.inner.pid_namespace, pid)
-                                .await
-                                .map_err(io::Error::other)?;
-                        }
-                        joined.child.wait().await?;
-                        return Err(ExecError::TimedOut { after });
-                    }
-                }
-            }
+            None => communicate(&mut process.child, stdin).await?,
+            Some(timeout) => self.communicate_within(&mut process.child, stdin, timeout).await?,
         };
-        match joined.refusal() {
+
+        match process.start_error() {
             None => Ok(output),
             Some(StartError::NotFound(message)) => Err(ExecError::NotFound(message)),
             Some(StartError::NotPermitted(message)) => Err(ExecError::NotPermitted(message)),
-            Some(_)
-                if self.exit().is_some()
-                    || processes::process(self.inner.pid)
-                        .is_none_or(|process| process.state == 'Z') =>
-            {
+            Some(_) if self.exit().is_some() || self.main_process_is_dead() => {
                 Err(ExecError::NotRunning)
             }
             Some(StartError::Impossible(message) | StartError::Failed(message)) => {
@@ -170,63 +112,165 @@ impl Running {
         }
     }
 
-    /// Starts a command whose input and output stay open; what it says on standard error goes to
-    /// the container's log.
+    /// Starts a command whose standard input and output stay open. Its standard error goes to the
+    /// container's log.
     ///
     /// # Errors
-    /// [`ExecError::NotRunning`] or [`ExecError::Failed`]; a command that cannot be started ends
+    /// [`ExecError::NotRunning`] or [`ExecError::Failed`]. A command that cannot be started closes
     /// its output at once.
     pub async fn attach(&self, command: &[String]) -> Result<Attached, ExecError> {
         let log = File::options().create(true).append(true).open(&self.inner.log)?;
-        let mut joined = self.join(command, &[], Stdio::piped(), Stdio::from(log)).await?;
-        let missing = || ExecError::Failed(io::Error::other("the command has no pipes"));
-        let stdin = joined.child.stdin.take().ok_or_else(missing)?;
-        let stdout = joined.child.stdout.take().ok_or_else(missing)?;
+        let mut process =
+            self.spawn_command(command, &[], Stdio::piped(), Stdio::from(log)).await?;
+
+        let no_pipes = || ExecError::Failed(io::Error::other("the command has no pipes"));
+        let stdin = process.child.stdin.take().ok_or_else(no_pipes)?;
+        let stdout = process.child.stdout.take().ok_or_else(no_pipes)?;
+
         tokio::spawn(async move {
-            let ended = joined.child.wait().await;
-            tracing::debug!(?ended, refusal = ?joined.refusal(), "an attached command has ended");
+            let ended = process.child.wait().await;
+            tracing::debug!(
+                ?ended,
+                refusal = ?process.start_error(),
+                "an attached command has ended"
+            );
         });
         Ok(Attached { stdin: Box::pin(stdin), stdout: Box::pin(stdout) })
     }
+
+    async fn spawn_command(
+        &self,
+        command: &[String],
+        environment: &[(String, String)],
+        stdin: Stdio,
+        stderr: Stdio,
+    ) -> Result<ExecProcess, ExecError> {
+        if self.exit().is_some() {
+            return Err(ExecError::NotRunning);
+        }
+        let _blocks_freezing = self.inner.starting.read().await;
+
+        let number = self.inner.joined.fetch_add(1, Ordering::Relaxed);
+        let file_stem = self.inner.directory.join("joining").join(number.to_string());
+        let request_file = file_stem.with_extension("json");
+        let error_file = file_stem.with_extension("answer");
+        let request = Joining {
+            plan: self.inner.directory.join("plan.json"),
+            pid: self.inner.pid,
+            command: command.to_vec(),
+            environment: environment.to_vec(),
+            answer: error_file.clone(),
+        };
+
+        let request_path = request_file.clone();
+        let spawn = move || spawn_exec_process(&request, &request_path, stdin, stderr);
+        match self.inner.namespaces.inside(spawn).await {
+            Ok(child) => Ok(ExecProcess { child, error_file, request_file }),
+            // The container's namespaces disappear with its main process.
+            Err(_) if self.main_process_is_dead() => Err(ExecError::NotRunning),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Like [`communicate`], but kills the command and its descendants after `timeout`.
+    async fn communicate_within(
+        &self,
+        child: &mut Child,
+        stdin: &[u8],
+        timeout: Duration,
+    ) -> Result<ExecOutput, ExecError> {
+        let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
+        if let Ok(output) = tokio::time::timeout(timeout, communicate(child, stdin)).await {
+            return Ok(output?);
+        }
+
+        if let Some(pid) = pid {
+            processes::kill_tree(&self.inner.pid_namespace, pid).await.map_err(io::Error::other)?;
+        }
+        child.wait().await?;
+        Err(ExecError::TimedOut { after: timeout })
+    }
+
+    /// Whether the container's main process is gone or a zombie.
+    fn main_process_is_dead(&self) -> bool {
+        processes::process(self.inner.pid).is_none_or(|process| process.state == 'Z')
+    }
 }
 
-async fn finish(child: &mut Child, stdin: &[u8]) -> io::Result<ExecOutput> {
-    let (input, output, errors) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
-    let feed = async {
-        if let Some(mut input) = input
-            && let Err(error) = input.write_all(stdin).await
-        {
-            // It need not read what it is given.
-            tracing::trace!(%error, "a command did not read its input");
-        }
-    };
-    let (mut stdout, mut stderr) = (Vec::new(), Vec::new());
-    let mut reading = Box::pin(async {
-        tokio::join!(feed, collect(output, &mut stdout), collect(errors, &mut stderr))
+/// Writes the request file and spawns `__exec` in the container's PID namespace. The calling thread
+/// must be in the pod's namespaces.
+fn spawn_exec_process(
+    request: &Joining,
+    request_file: &Path,
+    stdin: Stdio,
+    stderr: Stdio,
+) -> io::Result<Child> {
+    fs::write(request_file, serde_json::to_vec(request)?)?;
+
+    let pid_namespace = File::open(format!("/proc/{}/ns/pid", request.pid))?;
+    setns(pid_namespace, CloneFlags::CLONE_NEWPID)?;
+
+    Command::new("/proc/self/exe")
+        .arg(container::EXEC)
+        .arg(request_file)
+        .stdin(stdin)
+        .stdout(Stdio::piped())
+        .stderr(stderr)
+        // If the caller is gone, nothing waits for the command any more.
+        .kill_on_drop(true)
+        .spawn()
+}
+
+/// Writes `stdin` to the child, reads its output and waits until it exits.
+async fn communicate(child: &mut Child, stdin: &[u8]) -> io::Result<ExecOutput> {
+    let stdin_pipe = child.stdin.take();
+    let stdout_pipe = child.stdout.take();
+    let stderr_pipe = child.stderr.take();
+
+    let mut stdout = Vec::new();
+    let mut stderr = Vec::new();
+    let mut transfer = Box::pin(async {
+        let ((), stdout_result, stderr_result) = tokio::join!(
+            write_input(stdin_pipe, stdin),
+            read_output(stdout_pipe, &mut stdout),
+            read_output(stderr_pipe, &mut stderr)
+        );
+        stdout_result.and(stderr_result)
     });
+
     let status = tokio::select! {
-        read = &mut reading => {
-            read.1.and(read.2)?;
-            drop(reading);
+        transferred = &mut transfer => {
+            transferred?;
+            drop(transfer);
             child.wait().await?
         }
         status = child.wait() => {
-            // What it left behind may hold the pipes open for good.
-            match tokio::time::timeout(LINGER, &mut reading).await {
-                Ok(read) => read.1.and(read.2)?,
+            match tokio::time::timeout(OUTPUT_GRACE_PERIOD, &mut transfer).await {
+                Ok(transferred) => transferred?,
                 Err(_) => tracing::debug!("a command left its output open"),
             }
-            drop(reading);
+            drop(transfer);
             status?
         }
     };
+
+    // As in a shell, death by a signal is reported as 128 plus the signal's number.
     let code = status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0));
     Ok(ExecOutput { code, stdout, stderr })
 }
 
-async fn collect(from: Option<impl AsyncRead + Unpin>, into: &mut Vec<u8>) -> io::Result<()> {
-    match from {
-        Some(mut from) => from.read_to_end(into).await.map(drop),
-        None => Ok(()),
+/// Writes `input` and closes the pipe. A command need not read its input, so errors are ignored.
+async fn write_input(pipe: Option<ChildStdin>, input: &[u8]) {
+    if let Some(mut pipe) = pipe
+        && let Err(error) = pipe.write_all(input).await
+    {
+        tracing::trace!(%error, "a command did not read its input");
     }
+}
+
+async fn read_output(pipe: Option<impl AsyncRead + Unpin>, output: &mut Vec<u8>) -> io::Result<()> {
+    if let Some(mut pipe) = pipe {
+        pipe.read_to_end(output).await?;
+    }
+    Ok(())
 }

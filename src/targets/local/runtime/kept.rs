@@ -6,30 +6,33 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The folders of a container's directory that hold what it writes.
-const WRITTEN: [&str; 3] = ["root", "local", "upper"];
+/// The folders of a container's directory that hold the files which the container writes.
+const WRITABLE_FOLDERS: [&str; 3] = ["root", "local", "upper"];
 
-/// Moves a new root from `directory` to `kept`, unless an earlier one is there. The plan then uses
-/// the root in `kept`.
+/// Moves a newly built root from `directory` to `kept`, unless an earlier start left one there.
+/// Then points the plan at the root in `kept`.
 pub(super) fn use_kept_root(plan: &mut Plan, directory: &Path, kept: &Path) -> io::Result<()> {
-    for name in WRITTEN {
-        let (new, old) = (directory.join(name), kept.join(name));
-        if new.exists() && !old.exists() {
-            fs::rename(&new, &old)?;
+    for name in WRITABLE_FOLDERS {
+        let new_folder = directory.join(name);
+        let kept_folder = kept.join(name);
+        if new_folder.exists() && !kept_folder.exists() {
+            fs::rename(&new_folder, &kept_folder)?;
         }
 
-        let redirect = |path: &mut PathBuf| {
-            if *path == new {
-                path.clone_from(&old);
-            }
-        };
-        redirect(&mut plan.root);
+        redirect(&mut plan.root, &new_folder, &kept_folder);
         for bind in &mut plan.binds {
-            redirect(&mut bind.source);
+            redirect(&mut bind.source, &new_folder, &kept_folder);
         }
         if let Some(overlay) = &mut plan.overlay {
-            redirect(&mut overlay.upper);
+            redirect(&mut overlay.upper, &new_folder, &kept_folder);
         }
     }
     Ok(())
+}
+
+/// Replaces `path` with `to` if it equals `from`.
+fn redirect(path: &mut PathBuf, from: &Path, to: &Path) {
+    if path.as_path() == from {
+        *path = to.to_owned();
+    }
 }

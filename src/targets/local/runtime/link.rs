@@ -1,31 +1,62 @@
-//! Links, addresses and routes by rtnetlink: every pod has a routed pair of its own, and neighbours
-//! are static.
+//! Configures network interfaces, addresses and routes through rtnetlink.
 //!
-//! There is no bridge and no ARP between them: an ask that is sent before the other end is up would
-//! be repeated only after a second.
+//! Each pod has its own veth pair to the hub, the cluster's central network namespace, which routes
+//! between the pods. There is no bridge, and static neighbour entries replace ARP: an ARP request
+//! that is sent before the other end is up would be repeated only after a second.
 
 use super::namespace::Namespaces;
 use rtnetlink::{
     Handle, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder, new_connection,
     packet_route::{
-        link::{InfoData, InfoVeth, LinkHeader},
+        link::{InfoData, InfoVeth},
         route::RouteScope,
     },
 };
 use std::{io, net::Ipv4Addr, os::fd::AsRawFd};
 
-/// The next hop of every pod, on every pair; it needs no address of its own.
+/// The gateway of every pod. No interface needs to have this address.
 const NEXT_HOP: Ipv4Addr = Ipv4Addr::new(169, 254, 1, 1);
-/// The loopback device of every namespace.
+/// The prefix length of a single address.
+const HOST_PREFIX: u8 = 32;
+/// The metric of a route that is used only if there is no other.
+const FALLBACK_METRIC: u32 = 1000;
+
+/// The interface index of the loopback device in every namespace.
 const LOOPBACK: u32 = 1;
-/// The pod's end of a pair.
+/// The interface index of the pod's end of a veth pair.
 const ETH0: u32 = 2;
-/// The ends of the pair that leads nowhere, in the hub; those of pods come after it.
-const NOWHERE: [u32; 2] = [2, 3];
-/// The metric of a route that counts only if there is no other.
-const LAST_RESORT: u32 = 1000;
-/// The first index in the hub for a pod's pair.
+/// The interface index, in the hub, of the veth pair that leads nowhere.
+const DEAD_END: u32 = 2;
+/// The interface index of that pair's other end, also in the hub.
+const DEAD_END_PEER: u32 = 3;
+/// The first interface index in the hub that is free for a pod's veth pair.
 pub(super) const FIRST: u32 = 4;
+
+/// A range of addresses that is routed to the loopback device.
+#[derive(Clone, Copy)]
+pub(super) struct LoopbackRoute {
+    pub(super) range: Ipv4Addr,
+    pub(super) prefix: u8,
+    /// The preferred source address of packets to the range.
+    pub(super) source: Ipv4Addr,
+}
+
+/// The MAC addresses of both ends of a pod's veth pair.
+struct VethMacs {
+    hub_end: [u8; 6],
+    pod_end: [u8; 6],
+}
+
+impl VethMacs {
+    /// Derives the addresses from the interface index of the hub's end.
+    fn for_index(index: u32) -> Self {
+        let [_, high, middle, low] = index.to_be_bytes();
+        Self {
+            hub_end: [0x0a, 0x58, 0, high, middle, low],
+            pod_end: [0x0a, 0x59, 0, high, middle, low],
+        }
+    }
+}
 
 fn io_error(error: rtnetlink::Error) -> io::Error {
     match error {
@@ -34,75 +65,72 @@ fn io_error(error: rtnetlink::Error) -> io::Error {
     }
 }
 
-/// A socket in the network namespace of this thread; its task ends with the last handle.
+/// Opens a netlink socket in this thread's network namespace. Its task ends with the last handle.
 pub(super) fn connect() -> io::Result<Handle> {
     let (connection, handle, _) = new_connection()?;
     tokio::spawn(connection);
     Ok(handle)
 }
 
-/// The loopback device up, with these addresses beside 127.0.0.1, and this range routed to it.
+async fn bring_up(handle: &Handle, index: u32) -> io::Result<()> {
+    let change = LinkUnspec::new_with_index(index).up().build();
+    handle.link().change(change).execute().await.map_err(io_error)
+}
+
+/// Brings the loopback device up, gives it `addresses` besides 127.0.0.1, and adds a route to it.
 pub(super) async fn loopback(
     handle: &Handle,
     addresses: &[Ipv4Addr],
-    range: Option<(Ipv4Addr, u8, Ipv4Addr)>,
+    loopback_route: LoopbackRoute,
 ) -> io::Result<()> {
-    handle
-        .link()
-        .change(LinkUnspec::new_with_index(LOOPBACK).up().build())
-        .execute()
-        .await
-        .map_err(io_error)?;
+    bring_up(handle, LOOPBACK).await?;
     for address in addresses {
         add_own(handle, *address).await?;
     }
-    if let Some((to, prefix, source)) = range {
-        let route = RouteMessageBuilder::<Ipv4Addr>::new()
-            .destination_prefix(to, prefix)
-            .output_interface(LOOPBACK)
-            .pref_source(source)
-            .scope(RouteScope::Link)
-            .build();
-        handle.route().add(route).execute().await.map_err(io_error)?;
-    }
-    Ok(())
+
+    let route = RouteMessageBuilder::<Ipv4Addr>::new()
+        .destination_prefix(loopback_route.range, loopback_route.prefix)
+        .output_interface(LOOPBACK)
+        .pref_source(loopback_route.source)
+        .scope(RouteScope::Link)
+        .build();
+    handle.route().add(route).execute().await.map_err(io_error)
 }
 
 /// Gives the loopback device one more address.
 pub(super) async fn add_own(handle: &Handle, address: Ipv4Addr) -> io::Result<()> {
-    handle.address().add(LOOPBACK, address.into(), 32).execute().await.map_err(io_error)
+    handle.address().add(LOOPBACK, address.into(), HOST_PREFIX).execute().await.map_err(io_error)
 }
 
-/// Where the range leads as far as no pod has the address: to a link on which nobody answers, so
-/// that a client that connects hears after a second that there is no such host.
+/// Routes the addresses of a range that no pod has to a dead end: a link on which nothing answers.
+/// A client that connects to one gets "no route to host" after a second.
 ///
-/// Without a route the refusal would come while `connect` is still at work. Linux then goes on
-/// connecting and calls the socket ready at once: Sentinels spin on it, and others take it for
-/// connected.
+/// Without a route, the error would arrive during the call of `connect`. Linux then goes on
+/// connecting and reports the socket as ready at once. Sentinels spin on such a socket, and other
+/// clients take it for connected.
 pub(super) async fn nowhere(handle: &Handle, range: Ipv4Addr, prefix: u8) -> io::Result<()> {
-    let [here, there] = NOWHERE;
-    let mut peer = LinkMessageBuilder::<LinkUnspec>::new().name("nobody").index(there).build();
-    peer.header = LinkHeader { index: there, ..peer.header };
+    let mut peer =
+        LinkMessageBuilder::<LinkUnspec>::new().name("nobody").index(DEAD_END_PEER).build();
+    peer.header.index = DEAD_END_PEER;
     let pair = LinkMessageBuilder::<LinkVeth>::new("nowhere", "nobody")
-        .index(here)
+        .index(DEAD_END)
         .up()
         .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
         .build();
     handle.link().add(pair).execute().await.map_err(io_error)?;
-    handle
-        .link()
-        .change(LinkUnspec::new_with_index(there).up().build())
-        .execute()
-        .await
-        .map_err(io_error)?;
+    bring_up(handle, DEAD_END_PEER).await?;
+
     let route = RouteMessageBuilder::<Ipv4Addr>::new()
         .destination_prefix(range, prefix)
-        .output_interface(here)
-        .scope(RouteScope::Link);
-    handle.route().add(route.build()).execute().await.map_err(io_error)
+        .output_interface(DEAD_END)
+        .scope(RouteScope::Link)
+        .build();
+    handle.route().add(route).execute().await.map_err(io_error)
 }
 
-/// Ties a pod to the hub: `index` is the hub end's, used for nothing else there.
+/// Connects a pod to the hub with a new veth pair.
+///
+/// `index` is the interface index for the hub's end, and must be unused in the hub.
 pub(super) async fn tie(
     hub: &Handle,
     pod: &Handle,
@@ -111,103 +139,95 @@ pub(super) async fn tie(
     address: Ipv4Addr,
     node: Ipv4Addr,
 ) -> io::Result<()> {
-    let [_, a, b, c] = index.to_be_bytes();
-    let (here, there) = ([0x0a, 0x58, 0, a, b, c], [0x0a, 0x59, 0, a, b, c]);
+    let macs = VethMacs::for_index(index);
     let mut peer = LinkMessageBuilder::<LinkUnspec>::new()
         .name("eth0")
         .index(ETH0)
-        .address(there.to_vec())
+        .address(macs.pod_end.to_vec())
         .setns_by_fd(namespaces.network().as_raw_fd())
         .build();
-    peer.header = LinkHeader { index: ETH0, ..peer.header };
+    peer.header.index = ETH0;
     let pair = LinkMessageBuilder::<LinkVeth>::new(&format!("v{index}"), "eth0")
         .index(index)
-        .address(here.to_vec())
+        .address(macs.hub_end.to_vec())
         .up()
         .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
         .build();
     hub.link().add(pair).execute().await.map_err(io_error)?;
+
     let hub_side = async {
-        hub.neighbours()
-            .add(index, address.into())
-            .link_layer_address(&there)
-            .execute()
-            .await
-            .map_err(io_error)?;
+        add_neighbour(hub, index, address, &macs.pod_end).await?;
         route(hub, index, address, node).await
     };
-    let pod_side = async {
-        loopback(pod, &[], None).await?;
-        // Only now: a peer that comes up before it has its other end is refused.
-        pod.link()
-            .change(LinkUnspec::new_with_index(ETH0).up().build())
-            .execute()
-            .await
-            .map_err(io_error)?;
-        pod.address().add(ETH0, address.into(), 32).execute().await.map_err(io_error)?;
-        pod.neighbours()
-            .add(ETH0, NEXT_HOP.into())
-            .link_layer_address(&here)
-            .execute()
-            .await
-            .map_err(io_error)?;
-        let route = RouteMessageBuilder::<Ipv4Addr>::new()
-            .gateway(NEXT_HOP)
-            .output_interface(ETH0)
-            .pref_source(address)
-            .onlink()
-            .build();
-        pod.route().add(route).execute().await.map_err(io_error)
-    };
-    tokio::try_join!(hub_side, pod_side).map(|_| ())
+    let pod_side = configure_pod_end(pod, address, &macs.hub_end);
+    tokio::try_join!(hub_side, pod_side)?;
+    Ok(())
+}
+
+/// Brings a pod's interfaces up, and gives the pod its address and a default route to the hub.
+async fn configure_pod_end(pod: &Handle, address: Ipv4Addr, hub_mac: &[u8]) -> io::Result<()> {
+    bring_up(pod, LOOPBACK).await?;
+    // This cannot be done earlier: the kernel refuses a peer that comes up before its other end.
+    bring_up(pod, ETH0).await?;
+    pod.address().add(ETH0, address.into(), HOST_PREFIX).execute().await.map_err(io_error)?;
+
+    add_neighbour(pod, ETH0, NEXT_HOP, hub_mac).await?;
+    let default_route = RouteMessageBuilder::<Ipv4Addr>::new()
+        .gateway(NEXT_HOP)
+        .output_interface(ETH0)
+        .pref_source(address)
+        .onlink()
+        .build();
+    pod.route().add(default_route).execute().await.map_err(io_error)
+}
+
+async fn add_neighbour(
+    handle: &Handle,
+    index: u32,
+    address: Ipv4Addr,
+    mac: &[u8],
+) -> io::Result<()> {
+    let request = handle.neighbours().add(index, address.into()).link_layer_address(mac);
+    request.execute().await.map_err(io_error)
 }
 
 fn pod_route(index: u32, address: Ipv4Addr) -> RouteMessageBuilder<Ipv4Addr> {
     RouteMessageBuilder::<Ipv4Addr>::new()
-        .destination_prefix(address, 32)
+        .destination_prefix(address, HOST_PREFIX)
         .output_interface(index)
         .scope(RouteScope::Link)
 }
 
-/// Makes the way to a pod. One that went a moment ago may have had the address.
+/// Adds the hub's route to a pod. It replaces an existing route, because a pod that was removed a
+/// moment ago may have had the same address.
 pub(super) async fn route(
     hub: &Handle,
     index: u32,
     address: Ipv4Addr,
     node: Ipv4Addr,
 ) -> io::Result<()> {
-    hub.route()
-        .add(pod_route(index, address).pref_source(node).build())
-        .replace()
-        .execute()
-        .await
-        .map_err(io_error)
+    let message = pod_route(index, address).pref_source(node).build();
+    hub.route().add(message).replace().execute().await.map_err(io_error)
 }
 
-/// Lets an address lead [`nowhere`] while no pod has it.
+/// Routes an address to the dead end (see [`nowhere`]) whenever no pod has it.
 pub(super) async fn reserve(hub: &Handle, address: Ipv4Addr) -> io::Result<()> {
-    hub.route()
-        .add(pod_route(NOWHERE[0], address).priority(LAST_RESORT).build())
-        .replace()
-        .execute()
-        .await
-        .map_err(io_error)
+    let message = pod_route(DEAD_END, address).priority(FALLBACK_METRIC).build();
+    hub.route().add(message).replace().execute().await.map_err(io_error)
 }
 
-/// Takes away the way to a pod; one that is gone (its plug is pulled) is no error.
+/// Removes the hub's route to a pod. A missing route, as after [`unplug`], is not an error.
 pub(super) async fn forget(hub: &Handle, index: u32, address: Ipv4Addr) -> io::Result<()> {
-    match hub.route().del(pod_route(index, address).build()).execute().await.map_err(io_error) {
+    let message = pod_route(index, address).build();
+    match hub.route().del(message).execute().await.map_err(io_error) {
         Err(error) if error.raw_os_error() == Some(nix::errno::Errno::ESRCH as i32) => Ok(()),
         other => other,
     }
 }
 
-/// Takes a pod's hub end down, as pulling the plug: what it sends and what is sent to it is lost
-/// without a word.
+/// Takes the hub's end of a pod's veth pair down, like pulling the cable. Packets from and to the
+/// pod are lost silently.
 pub(super) async fn unplug(hub: &Handle, index: u32) -> io::Result<()> {
-    hub.link()
-        .change(LinkUnspec::new_with_index(index).down().build())
-        .execute()
-        .await
-        .map_err(io_error)
+    let change = LinkUnspec::new_with_index(index).down().build();
+    hub.link().change(change).execute().await.map_err(io_error)
 }

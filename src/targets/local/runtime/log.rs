@@ -1,4 +1,6 @@
-//! Container output: one pipe for both streams, appended to a file of bounded size.
+//! Writes a container's output to its log file, rotates that file, and streams it to readers.
+//!
+//! Standard output and standard error share one pipe.
 
 use futures::{StreamExt as _, stream};
 use std::{
@@ -6,6 +8,7 @@ use std::{
     os::{fd::OwnedFd, unix::fs::MetadataExt as _},
     path::{Path, PathBuf},
     pin::Pin,
+    time::Duration,
 };
 use tokio::{
     fs::{self, File},
@@ -16,119 +19,151 @@ use tokio::{
 };
 use tokio_util::io::StreamReader;
 
-/// As the kubelet's `containerLogMaxSize`: a fuller log is moved to `<log>.1`, replacing the one
-/// before.
+/// Like the kubelet's `containerLogMaxSize`. A log of this size is moved to `<log>.1`, replacing
+/// the previous one.
 const LIMIT_BYTES: u64 = 10 << 20;
-const PAGE: usize = 4096;
-const PER_REFUSED_PAGE: std::time::Duration = std::time::Duration::from_millis(200);
+/// The most that is read from the pipe at once.
+const PAGE_BYTES: usize = 4096;
+/// The size of the buffers for writing and following a log.
+const CHUNK_BYTES: usize = 16 << 10;
+/// The pause after each full page that reports a refused login.
+const THROTTLE_PAUSE: Duration = Duration::from_millis(200);
 
-/// Appends what comes out of the pipe until all its writers are gone. The channel changes after
-/// each write and closes at the end.
-pub(super) fn pump(from: OwnedFd, log: &Path) -> io::Result<(JoinHandle<()>, watch::Receiver<()>)> {
-    let mut from = Box::pin(StreamReader::new(
-        stream::try_unfold(Receiver::from_owned_fd(from)?, next_page).fuse(),
-    ));
+/// Spawns a task that appends the pipe's output to `log` until all writers have closed the pipe.
+///
+/// Returns the task, and a channel that changes after each write and closes at the end.
+pub(super) fn pump(pipe: OwnedFd, log: &Path) -> io::Result<(JoinHandle<()>, watch::Receiver<()>)> {
+    let pages = stream::try_unfold(Receiver::from_owned_fd(pipe)?, next_page).fuse();
+    let mut output = Box::pin(StreamReader::new(pages));
     let log = log.to_owned();
     let (written, changes) = watch::channel(());
+
     let task = tokio::spawn(async move {
-        if let Err(error) = copy(&mut from, &log, LIMIT_BYTES, &written).await {
+        if let Err(error) = append_to_log(&mut output, &log, LIMIT_BYTES, &written).await {
             tracing::warn!(%error, log = %log.display(), "container output is lost");
-            // Read on, so that the container does not block on a disk that is full.
-            let mut nowhere = tokio::io::sink();
-            let _ = tokio::io::copy(&mut from, &mut nowhere).await;
+            // Keep reading, so that a full disk does not block the container.
+            let mut sink = tokio::io::sink();
+            let _ = tokio::io::copy(&mut output, &mut sink).await;
         }
     });
     Ok((task, changes))
 }
 
-/// A replica whose login is refused tries again without a pause, and would take a core. Reading its
-/// log slowly slows that loop down.
+/// Reads the next page from the pipe. Returns `None` at the end of the output.
 async fn next_page(mut pipe: Receiver) -> io::Result<Option<(io::Cursor<Vec<u8>>, Receiver)>> {
-    let mut page = Vec::with_capacity(PAGE);
-    let is_flooded = pipe.read_buf(&mut page).await? == PAGE;
-    if is_flooded
-        && ["NOAUTH", "Unable to AUTH"]
-            .iter()
-            .any(|refusal| String::from_utf8_lossy(&page).contains(refusal))
-        && !pipe.ready(Interest::READABLE).await?.is_read_closed()
-    {
-        crate::base::wait::pause(PER_REFUSED_PAGE).await;
+    let mut page = Vec::with_capacity(PAGE_BYTES);
+    let is_full = pipe.read_buf(&mut page).await? == PAGE_BYTES;
+    if page.is_empty() {
+        return Ok(None);
     }
-    Ok((!page.is_empty()).then(|| (io::Cursor::new(page), pipe)))
+
+    // A replica whose login is refused retries without a pause, and would occupy a core. Reading
+    // its log slowly slows that loop down.
+    if is_full && reports_refused_login(&page) {
+        let is_closed = pipe.ready(Interest::READABLE).await?.is_read_closed();
+        if !is_closed {
+            crate::base::wait::pause(THROTTLE_PAUSE).await;
+        }
+    }
+    Ok(Some((io::Cursor::new(page), pipe)))
 }
 
-/// Streams a log until its pump has ended. The open file outlives the log's removal.
+fn reports_refused_login(page: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(page);
+    text.contains("NOAUTH") || text.contains("Unable to AUTH")
+}
+
+/// Streams a log until the task of [`pump`] has ended. The stream survives the log's removal,
+/// because it holds the file open.
 pub(super) async fn follow(
     log: &Path,
     changes: watch::Receiver<()>,
 ) -> io::Result<Pin<Box<dyn AsyncRead + Send>>> {
-    let follower = Follower { file: open(log).await?.0, log: log.to_owned(), changes };
-    Ok(Box::pin(StreamReader::new(stream::try_unfold(follower, Follower::next_chunk).fuse())))
+    let (file, _size) = open_with_size(log).await?;
+    let follower = LogFollower { file, log: log.to_owned(), changes };
+    let chunks = stream::try_unfold(follower, LogFollower::next_chunk).fuse();
+    Ok(Box::pin(StreamReader::new(chunks)))
 }
 
-struct Follower {
+/// Reads a growing log across rotations, like `tail -F`.
+struct LogFollower {
     file: File,
     log: PathBuf,
     changes: watch::Receiver<()>,
 }
 
-impl Follower {
+impl LogFollower {
+    /// Waits for more output. Returns `None` once the writer has ended and everything is read.
     async fn next_chunk(mut self) -> io::Result<Option<(io::Cursor<Vec<u8>>, Self)>> {
-        let mut ended = false;
+        let mut writer_has_ended = false;
         loop {
-            // Checked before the read, so that an empty read proves that the rotated file is
+            // Check this before reading, so that an empty read proves that the rotated file is
             // complete.
-            let rotated = match fs::metadata(&self.log).await {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => false,
-                current => current?.ino() != self.file.metadata().await?.ino(),
-            };
-            let mut chunk = Vec::with_capacity(16 << 10);
+            let was_rotated = self.was_rotated().await?;
+
+            let mut chunk = Vec::with_capacity(CHUNK_BYTES);
             if self.file.read_buf(&mut chunk).await? > 0 {
                 return Ok(Some((io::Cursor::new(chunk), self)));
-            } else if rotated {
+            }
+
+            if was_rotated {
                 self.file = File::open(&self.log).await?;
-            } else if ended {
+            } else if writer_has_ended {
                 return Ok(None);
             } else {
-                ended = self.changes.changed().await.is_err();
+                writer_has_ended = self.changes.changed().await.is_err();
             }
         }
     }
+
+    /// Whether the log's path now names another file than the open one.
+    async fn was_rotated(&self) -> io::Result<bool> {
+        let inode_at_path = match fs::metadata(&self.log).await {
+            Ok(metadata) => metadata.ino(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            Err(error) => return Err(error),
+        };
+        Ok(inode_at_path != self.file.metadata().await?.ino())
+    }
 }
 
-/// Where the older part of a log is.
-fn older(log: &Path) -> PathBuf {
+/// Returns `<log>.1`, the path of the older part of a log.
+fn rotated_path(log: &Path) -> PathBuf {
     let mut name = log.as_os_str().to_owned();
     name.push(".1");
     name.into()
 }
 
-async fn open(log: &Path) -> io::Result<(File, u64)> {
+async fn open_with_size(log: &Path) -> io::Result<(File, u64)> {
     let file = File::options().create(true).append(true).read(true).open(log).await?;
     let size = file.metadata().await?.len();
     Ok((file, size))
 }
 
-async fn copy(
-    from: &mut (impl AsyncRead + Unpin),
+/// Appends all of `output` to `log`, and rotates the log whenever it reaches `limit` bytes.
+/// Notifies `written` after each write.
+async fn append_to_log(
+    output: &mut (impl AsyncRead + Unpin),
     log: &Path,
     limit: u64,
     written: &watch::Sender<()>,
 ) -> io::Result<()> {
-    let (mut file, mut size) = open(log).await?;
-    let mut buffer = vec![0; 16 << 10];
+    let (mut file, mut size) = open_with_size(log).await?;
+    let mut buffer = vec![0; CHUNK_BYTES];
     loop {
-        let count = from.read(&mut buffer).await?;
+        let count = output.read(&mut buffer).await?;
         if count == 0 {
             return Ok(());
         }
+
         file.write_all(&buffer[..count]).await?;
         file.flush().await?;
         written.send_replace(());
+
         size += count as u64;
         if size >= limit {
-            fs::rename(log, older(log)).await?;
-            (file, size) = open(log).await?;
+            fs::rename(log, rotated_path(log)).await?;
+            (file, size) = open_with_size(log).await?;
         }
     }
 }
@@ -144,12 +179,12 @@ mod tests {
         fs::write(&log, "before\n").await?;
         let (written, changes) = watch::channel(());
         let mut followed = follow(&log, changes).await?;
-        copy(&mut &b"after\n"[..], &log, 1000, &written).await?;
+        append_to_log(&mut &b"after\n"[..], &log, 1000, &written).await?;
         assert_eq!(fs::read_to_string(&log).await?, "before\nafter\n");
-        copy(&mut &b"much\n"[..], &log, 10, &written).await?;
-        assert_eq!(fs::read_to_string(older(&log)).await?, "before\nafter\nmuch\n");
+        append_to_log(&mut &b"much\n"[..], &log, 10, &written).await?;
+        assert_eq!(fs::read_to_string(rotated_path(&log)).await?, "before\nafter\nmuch\n");
         assert_eq!(fs::read_to_string(&log).await?, "");
-        copy(&mut &b"last"[..], &log, 10, &written).await?;
+        append_to_log(&mut &b"last"[..], &log, 10, &written).await?;
         drop(written);
         let mut all = String::new();
         followed.read_to_string(&mut all).await?;

@@ -1,4 +1,4 @@
-//! Measures the memory of a container that has no cgroup, from its own `/proc`.
+//! Measures the memory of a container that has no cgroup, from the container's own `/proc`.
 
 use crate::targets::capacity::kibibytes;
 use std::{
@@ -6,30 +6,37 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Whether the container of this main process has more memory than `limit` that the kernel could
-/// not reclaim.
+/// Whether the container with the main process `pid` uses more than `limit` bytes that the kernel
+/// could not reclaim.
 pub(super) fn exceeds(pid: i32, limit: u64) -> bool {
-    let processes = processes(pid);
-    let page_tables = sum(&processes, "status", "VmPTE:");
-    // The first sum is cheap, but counts the pages that a fork shares twice. For the second the
-    // kernel walks all pages.
-    page_tables + sum(&processes, "status", "RssAnon:") > limit
-        && page_tables + sum(&processes, "smaps_rollup", "Pss_Anon:") > limit
+    let processes = process_directories(pid);
+    let page_tables = total_bytes(&processes, "status", "VmPTE:");
+
+    // This estimate is cheap, but counts the pages that a fork shares twice.
+    let upper_bound = page_tables + total_bytes(&processes, "status", "RssAnon:");
+    if upper_bound <= limit {
+        return false;
+    }
+
+    // For the exact value, the kernel walks all pages.
+    page_tables + total_bytes(&processes, "smaps_rollup", "Pss_Anon:") > limit
 }
 
-/// The folders of its processes; none once it has ended.
-fn processes(pid: i32) -> Vec<PathBuf> {
-    let main = PathBuf::from(format!("/proc/{pid}"));
-    let Some(mounts) = mount_namespace(&main) else { return Vec::new() };
-    let Ok(entries) = fs::read_dir(main.join("root/proc")) else { return Vec::new() };
-    let numbered = entries
+/// Returns the `/proc` directories of the container's processes; none once the container has ended.
+fn process_directories(pid: i32) -> Vec<PathBuf> {
+    let main_process = PathBuf::from(format!("/proc/{pid}"));
+    let Some(container_namespace) = mount_namespace(&main_process) else { return Vec::new() };
+    let Ok(entries) = fs::read_dir(main_process.join("root/proc")) else { return Vec::new() };
+
+    let processes = entries
         .flatten()
-        .filter(|entry| entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit));
-    // A command that is still joining the container has the mounts of the node, and at first all
-    // its memory.
-    numbered
-        .map(|entry| entry.path())
-        .filter(|process| mount_namespace(process).as_ref() == Some(&mounts))
+        .filter(|entry| entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit))
+        .map(|entry| entry.path());
+
+    // Skip commands that are still joining the container. They have the node's mount namespace and,
+    // at first, all of the node's memory.
+    processes
+        .filter(|process| mount_namespace(process).as_ref() == Some(&container_namespace))
         .collect()
 }
 
@@ -37,10 +44,11 @@ fn mount_namespace(process: &Path) -> Option<PathBuf> {
     fs::read_link(process.join("ns/mnt")).ok()
 }
 
-/// A process that has ended meanwhile counts as nothing.
-fn sum(processes: &[PathBuf], file: &str, field: &str) -> u64 {
+/// Adds up `field` in each process's `file`. A process that has ended meanwhile counts as zero.
+fn total_bytes(processes: &[PathBuf], file: &str, field: &str) -> u64 {
     processes
         .iter()
-        .filter_map(|process| kibibytes(&fs::read_to_string(process.join(file)).ok()?, field))
+        .filter_map(|process| fs::read_to_string(process.join(file)).ok())
+        .filter_map(|text| kibibytes(&text, field))
         .sum()
 }

@@ -1,7 +1,7 @@
 //! Namespaces, networks and processes of the local target; it knows no Kubernetes object.
 //!
-//! The seam to `control`: [`Network`] (one a cluster), [`Sandbox`] (one a pod), [`Running`] (one a
-//! container).
+//! This is the container runtime. `control`, which plays Kubernetes, uses it through three types:
+//! one [`Network`] per cluster, one [`Sandbox`] per pod and one [`Running`] per container.
 
 pub(super) mod cgroup;
 pub(super) mod container;
@@ -39,10 +39,10 @@ use serde::{Deserialize, Serialize};
 pub use start_error::StartError;
 use std::{collections::BTreeMap, net::Ipv4Addr, path::PathBuf};
 
-/// What the packet filter does for Services.
+/// One port of a Service, and the endpoints to which the packet filter forwards it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ServiceRule {
-    /// The ClusterIP.
+    /// The ClusterIP; `None` for a headless Service.
     pub address: Option<Ipv4Addr>,
     /// The Service's port.
     pub port: u16,
@@ -54,9 +54,11 @@ pub struct ServiceRule {
     pub client_affinity: bool,
 }
 
-/// Names that the resolver answers: fully qualified, lower case, without the last dot. A name with
-/// an empty list exists and has no address (NODATA); one that is not here does not exist
-/// (NXDOMAIN), as a headless Service without endpoints.
+/// The DNS records that the resolver serves.
+///
+/// Names are fully qualified, in lower case and without the trailing dot. A name with an empty list
+/// exists but has no address (NODATA). A name that is not listed does not exist (NXDOMAIN), like a
+/// headless Service without endpoints.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Names {
     /// A records.
@@ -67,39 +69,41 @@ pub struct Names {
     pub aliases: BTreeMap<String, String>,
 }
 
-/// What a container's file system begins with. Its process finds it made, and learns only whether
-/// it is read-only.
+/// The initial content of a container's root file system.
+///
+/// The content is laid out on disk before the container's process starts, so those fields are not
+/// serialized for that process.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Root {
     /// Programs put into `/usr/local/bin`, name → path on this machine.
     #[serde(skip)]
     pub programs: BTreeMap<String, PathBuf>,
-    /// Files that the image brings, path → (content, mode, uid, gid).
+    /// Files of the image, path → (content, mode, uid, gid).
     #[serde(skip)]
     pub files: BTreeMap<PathBuf, (Vec<u8>, u32, u32, u32)>,
-    /// Writable directories that the image brings, path → (mode, uid, gid); `/data` of redis.
+    /// Writable directories of the image, such as Redis's `/data`, path → (mode, uid, gid).
     #[serde(skip)]
     pub directories: BTreeMap<PathBuf, (u32, u32, u32)>,
     /// `securityContext.readOnlyRootFilesystem`.
     pub read_only: bool,
-    /// An unpacked image, on which all else lies; nothing is written to it. Without one, programs
-    /// and libraries are this machine's.
+    /// An unpacked image, used as the read-only bottom layer. With `None`, the container uses the
+    /// programs and libraries of this machine.
     #[serde(skip)]
     pub lower: Option<PathBuf>,
-    /// Directories that stay writable where the root is not.
+    /// Directories that stay writable when the root is read-only.
     pub volumes: Vec<PathBuf>,
-    /// A directory in which what the container writes outlives its process, for its next start.
+    /// A directory that preserves the files which the container writes, for its next start.
     pub kept: Option<PathBuf>,
 }
 
-/// A directory or file of this machine that a container sees.
+/// A directory or file of this machine that is mounted into a container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
-    /// On this machine.
+    /// The path on this machine.
     pub source: PathBuf,
-    /// In the container.
+    /// The path in the container.
     pub target: PathBuf,
-    /// Mounted read-only.
+    /// Whether it is mounted read-only.
     pub read_only: bool,
 }
 
@@ -114,18 +118,18 @@ pub struct ContainerSpec {
     pub environment: Vec<(String, String)>,
     /// Working directory.
     pub directory: PathBuf,
-    /// User, group and further groups of the process.
+    /// The uid, gid and supplementary groups of the process.
     pub user: (u32, u32, Vec<u32>),
-    /// Capabilities that are taken away from the usual set of a container (`ALL` or names without
-    /// `CAP_`), and those added.
+    /// The capabilities to drop from a container's default set, and those to add. Each is `ALL` or
+    /// a name without `CAP_`.
     pub capabilities: (Vec<String>, Vec<String>),
     /// `allowPrivilegeEscalation: false`.
     pub no_new_privileges: bool,
     /// The root file system.
     pub root: Root,
-    /// Volumes, in the order of their depth.
+    /// Volumes, sorted by the depth of their mount point.
     pub mounts: Vec<Mount>,
-    /// Memory limit in bytes, where memory limits can be had.
+    /// Memory limit in bytes. It applies only if this machine supports memory limits.
     pub memory: Option<u64>,
     /// Standard output and error are appended to this file.
     pub log: PathBuf,
@@ -134,17 +138,17 @@ pub struct ContainerSpec {
 /// How a container's main process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Exit {
-    /// The exit code; 128 + signal where a signal ended it.
+    /// The exit code; 128 plus the signal's number if a signal ended the process.
     pub code: i32,
     /// The signal, if one ended it.
     pub signal: Option<i32>,
-    /// The kernel killed it for memory.
+    /// Whether the kernel's OOM killer ended the process.
     pub out_of_memory: bool,
 }
 
 #[cfg(test)]
 impl ContainerSpec {
-    /// A container of this command as root, without volumes.
+    /// A container that runs `command` as root, without volumes.
     fn example(command: &[&str]) -> Self {
         Self {
             name: "example".into(),

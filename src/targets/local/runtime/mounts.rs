@@ -1,4 +1,7 @@
-//! The mounts of a container, made by its first process in its own mount namespace.
+//! Sets up the mounts of a container.
+//!
+//! This runs in the container's first process, in its own mount namespace, before that process
+//! becomes the command. `root` has prepared the files on disk and the [`Plan`].
 
 use super::{
     Mount,
@@ -17,88 +20,50 @@ use std::{
     process::Command,
 };
 
+/// An omitted argument of `mount`.
 const NONE: Option<&str> = None;
-/// As container engines have it.
-const SHARED_MEMORY: &str = "mode=1777,size=65536k";
-/// What of `/proc` changes the machine; identity-mapped root would otherwise pass its owner checks.
+/// The options that container engines use for `/dev/shm`.
+const SHARED_MEMORY_OPTIONS: &str = "mode=1777,size=65536k";
+/// The entries of `/proc` that can change the machine. An identity-mapped root would pass their
+/// owner checks, so they are made read-only.
 const PROC_READ_ONLY: [&str; 5] = ["sys", "bus", "fs", "irq", "sysrq-trigger"];
-/// What of `/proc` shows the machine.
+/// The entries of `/proc` that expose the machine, and are therefore hidden.
 const PROC_MASKED: [&str; 5] = ["kcore", "keys", "timer_list", "sched_debug", "kmsg"];
 
-fn doing<E: Into<io::Error>>(what: impl Into<String>) -> impl FnOnce(E) -> io::Error {
-    let what = what.into();
+/// Returns a function for `map_err` that prefixes the error with `action` and keeps its kind.
+fn context<E: Into<io::Error>>(action: impl Into<String>) -> impl FnOnce(E) -> io::Error {
+    let action = action.into();
     move |error| {
         let error = error.into();
-        io::Error::new(error.kind(), format!("{what}: {error}"))
+        io::Error::new(error.kind(), format!("{action}: {error}"))
     }
 }
 
-/// Builds the container's view and makes it `/`. The caller is in a mount namespace of its own
-/// whose mounts are private.
+/// Builds the container's file system and makes it `/`.
+///
+/// The caller must be in a mount namespace of its own whose mounts are private.
 pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     let root = &plan.root;
-    match &plan.overlay {
-        Some(overlay) => {
-            // A kept root has the container's own changes, and its links may lead out of it.
-            let is_first_start =
-                !overlay.upper.join("files").exists() && fs::read_dir(root)?.next().is_none();
-            overlaid(overlay, root, plan.spec.root.kept.is_some())?;
-            if is_first_start {
-                restore_directories(overlay, root)?;
-            }
-        }
-        None => bind(root, root, false)?,
-    }
+    mount_root(plan)?;
     for Mount { source, target, read_only } in &plan.binds {
         bind(source, &root.join(target), *read_only)?;
     }
-    devices(&root.join("dev"))?;
-    proc(&root.join("proc"))?;
-    sys(&root.join("sys"))?;
-    cgroup(&root.join("sys/fs/cgroup"), plan.spec.memory)?;
-    // Volumes wait in /dev until the old root is gone. While it lies over the new one, a link such
-    // as `/var/run -> ../run` leads into it.
-    let volumes = || {
-        plan.spec
-            .mounts
-            .iter()
-            .enumerate()
-            .map(|(number, volume)| (PathBuf::from(format!("volume-{number}")), volume))
-    };
-    for (name, volume) in volumes() {
-        let waiting = root.join("dev").join(name);
-        make_target(&waiting, &volume.source)?;
-        bind(&volume.source, &waiting, volume.read_only)?;
-    }
-    chdir(root).map_err(doing("entering the root"))?;
-    pivot_root(".", ".").map_err(doing("changing the root"))?;
-    umount2(".", MntFlags::MNT_DETACH).map_err(doing("letting go of the old root"))?;
-    // Relative names still work if a volume hides /dev.
-    chdir("/dev").map_err(doing("entering /dev"))?;
-    for (name, volume) in volumes() {
-        let target = Path::new("/").join(&volume.target);
-        make_target(&target, &name)?;
-        mount(Some(&name), &target, NONE, MsFlags::MS_MOVE, NONE)
-            .map_err(doing(format!("mounting a volume at {}", target.display())))?;
-        let removed = if name.is_dir() { fs::remove_dir(&name) } else { fs::remove_file(&name) };
-        removed.map_err(doing("removing a mount point from /dev"))?;
-    }
-    chdir("/").map_err(doing("entering /"))?;
+
+    mount_dev(&root.join("dev"))?;
+    mount_proc(&root.join("proc"))?;
+    mount_sys(&root.join("sys"))?;
+    mount_cgroup_files(&root.join("sys/fs/cgroup"), plan.spec.memory)?;
+
+    // Volumes are staged in /dev until the old root is gone. While the old root lies over the new
+    // one, a link such as `/var/run -> ../run` leads into it.
+    stage_volumes(&plan.spec.mounts, root)?;
+    switch_root(root)?;
+    move_volumes_into_place(&plan.spec.mounts)?;
+
     if plan.spec.root.read_only {
-        for volume in &plan.spec.root.volumes {
-            // A mount of its own, which a read-only root leaves alone.
-            fs::create_dir_all(volume).and_then(|()| bind(volume, volume, false))?;
-        }
+        keep_writable(&plan.spec.root.volumes)?;
     }
-    // As container engines do: a working directory that the image lacks is made.
-    if let Err(error) = fs::create_dir_all(&plan.spec.directory)
-        && error.kind() != io::ErrorKind::AlreadyExists
-    {
-        return Err(doing(format!(
-            "making the working directory {}",
-            plan.spec.directory.display()
-        ))(error));
-    }
+    create_working_directory(&plan.spec.directory)?;
     if plan.spec.root.read_only {
         remount_read_only(Path::new("/"))?;
         if plan.overlay.is_none() {
@@ -108,207 +73,294 @@ pub(super) fn enter(plan: &Plan) -> io::Result<()> {
     Ok(())
 }
 
-/// Lays what the container writes over its image. Where the upper folder cannot be on this disk, as
-/// inside Docker, it is in memory. Files that are kept for the next start are then in a copy of the
-/// image.
-fn overlaid(overlay: &Overlay, root: &Path, is_kept: bool) -> io::Result<()> {
+/// Turns the plan's root into a mount point, with the image's files if there is an image.
+fn mount_root(plan: &Plan) -> io::Result<()> {
+    let root = &plan.root;
+    let Some(overlay) = &plan.overlay else { return bind(root, root, false) };
+
+    // Only a new root gets its directories restored. A kept one has the container's own changes,
+    // and its links may lead out of it.
+    let is_first_start = !overlay.upper.join("files").exists() && is_empty_directory(root)?;
+    mount_image(overlay, root, plan.spec.root.kept.is_some())?;
+    create_system_directories(root)?;
+    if is_first_start {
+        restore_directories(overlay, root)?;
+    }
+    Ok(())
+}
+
+fn is_empty_directory(path: &Path) -> io::Result<bool> {
+    Ok(fs::read_dir(path)?.next().is_none())
+}
+
+/// Mounts a writable view of the image at `root`, preferably as an overlay.
+///
+/// If this disk cannot hold an overlay's upper layer, as inside Docker, that layer is put in
+/// memory. The last resort is a copy of the image. Files that are kept for the next start cannot be
+/// in memory, so with `is_kept` the copy is the only fallback.
+fn mount_image(overlay: &Overlay, root: &Path, is_kept: bool) -> io::Result<()> {
     let Overlay { lower, upper, .. } = overlay;
-    let layers = |upper: &Path| -> io::Result<()> {
-        let (upper, work) = (upper.join("files"), upper.join("work"));
-        for path in [&upper, &work] {
-            fs::create_dir_all(path).map_err(doing("making the container's files"))?;
-        }
-        // The merged root has the owner and the mode of the upper one.
-        fs::set_permissions(&upper, fs::metadata(lower)?.permissions())?;
-        let word = |path: &Path| {
-            path.display().to_string().replace('\\', "\\\\").replace(',', "\\,").replace(':', "\\:")
-        };
-        let options = format!(
-            "lowerdir={},upperdir={},workdir={},userxattr",
-            word(lower),
-            word(&upper),
-            word(&work)
-        );
-        mount(Some("overlay"), root, Some("overlay"), MsFlags::empty(), Some(options.as_str()))
-            .map_err(doing(format!(
-                "laying a container's files over the image {}",
-                lower.display()
-            )))
-    };
-    let is_earlier_copy = fs::read_dir(root)?.next().is_some();
-    if is_earlier_copy {
-        bind(root, root, false)?;
-    } else if is_kept {
-        if let Err(error) = layers(upper) {
-            tracing::debug!(%error, "a container's files are a copy of its image");
-            copied(lower, root)?;
-        }
-    } else if let Err(error) = layers(upper) {
-        tracing::debug!(%error, "a container's files are kept in memory");
-        mount(
-            Some("tmpfs"),
-            upper,
-            Some("tmpfs"),
-            MsFlags::MS_NOSUID | MsFlags::MS_NODEV,
-            Some("mode=755"),
-        )
-        .map_err(doing("mounting memory for a container's files"))?;
-        if let Err(error) = layers(upper) {
-            tracing::debug!(%error, "a container's files are a copy of its image");
-            umount2(upper, MntFlags::MNT_DETACH).map_err(doing("letting go of memory"))?;
-            copied(lower, root)?;
-        }
+
+    let holds_earlier_copy = !is_empty_directory(root)?;
+    if holds_earlier_copy {
+        return bind(root, root, false);
     }
-    // An image may link `/var/run` to a `/run` that it lacks.
-    if fs::symlink_metadata(root.join("run")).is_err() {
-        fs::create_dir(root.join("run")).map_err(doing("making /run"))?;
+
+    let Err(error) = mount_overlay(lower, upper, root) else { return Ok(()) };
+    if is_kept {
+        tracing::debug!(%error, "a container's files are a copy of its image");
+        return mount_copy(lower, root);
     }
-    for name in ["dev", "proc", "sys"] {
-        let path = root.join(name);
-        // A link would lead out of the container.
-        if !fs::symlink_metadata(&path).is_ok_and(|found| found.is_dir()) {
-            if let Err(error) = fs::remove_file(&path)
-                && error.kind() != io::ErrorKind::NotFound
-            {
-                return Err(doing(format!("making /{name}"))(error));
-            }
-            fs::create_dir(&path).map_err(doing(format!("making /{name}")))?;
-        }
-    }
-    Ok(())
+
+    tracing::debug!(%error, "a container's files are kept in memory");
+    mount_tmpfs(upper, MsFlags::MS_NOSUID | MsFlags::MS_NODEV, "mode=755")
+        .map_err(context("mounting memory for a container's files"))?;
+    let Err(error) = mount_overlay(lower, upper, root) else { return Ok(()) };
+
+    tracing::debug!(%error, "a container's files are a copy of its image");
+    umount2(upper, MntFlags::MNT_DETACH).map_err(context("letting go of memory"))?;
+    mount_copy(lower, root)
 }
 
-/// In the cache these directories belong to the user, who must be able to remove them. The
-/// container gets them as its image has them.
-fn restore_directories(overlay: &Overlay, root: &Path) -> io::Result<()> {
-    for (path, (mode, uid, gid)) in &overlay.directories {
-        let place = root.join(below_root(path));
-        let restored = lchown(&place, Some(*uid), Some(*gid))
-            .and_then(|()| fs::set_permissions(&place, fs::Permissions::from_mode(*mode)));
-        restored.map_err(doing(format!("giving {} its owner", path.display())))?;
+/// Mounts an overlay of `image` at `root`. The container's changes go below `writable`.
+fn mount_overlay(image: &Path, writable: &Path, root: &Path) -> io::Result<()> {
+    let upper = writable.join("files");
+    let work = writable.join("work");
+    for path in [&upper, &work] {
+        fs::create_dir_all(path).map_err(context("making the container's files"))?;
     }
-    Ok(())
+    // The merged root has the owner and the mode of the upper one.
+    fs::set_permissions(&upper, fs::metadata(image)?.permissions())?;
+
+    let options = format!(
+        "lowerdir={},upperdir={},workdir={},userxattr",
+        escape_overlay_path(image),
+        escape_overlay_path(&upper),
+        escape_overlay_path(&work)
+    );
+    let action = format!("laying a container's files over the image {}", image.display());
+    mount(Some("overlay"), root, Some("overlay"), MsFlags::empty(), Some(options.as_str()))
+        .map_err(context(action))
 }
 
-/// Copies an image for a container. Kernels before 5.11 lay nothing over it for ordinary users.
-fn copied(lower: &Path, root: &Path) -> io::Result<()> {
-    let copy = Command::new("cp")
+/// Escapes the characters that are separators in the options of an overlay mount.
+fn escape_overlay_path(path: &Path) -> String {
+    path.display().to_string().replace('\\', "\\\\").replace(',', "\\,").replace(':', "\\:")
+}
+
+/// Copies `image` to `root` and mounts it there. Kernels before 5.11 allow ordinary users no
+/// overlays.
+fn mount_copy(image: &Path, root: &Path) -> io::Result<()> {
+    let output = Command::new("cp")
         .args(["--archive", "--reflink=auto", "--no-target-directory"])
-        .args([lower, root])
-        .output();
-    let copy = copy.map_err(doing("copying the image for a container"))?;
-    if !copy.status.success() {
-        let words = String::from_utf8_lossy(&copy.stderr).trim().to_owned();
-        return Err(io::Error::other(format!("copying the image for a container: {words}")));
+        .args([image, root])
+        .output()
+        .map_err(context("copying the image for a container"))?;
+    if !output.status.success() {
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        return Err(io::Error::other(format!("copying the image for a container: {stderr}")));
     }
     bind(root, root, false)
 }
 
-/// Binds with everything below (mounts of the machine are locked to each other), read-only where
-/// asked.
+/// Makes sure that an image has `/run`, and real directories at `/dev`, `/proc` and `/sys`.
+fn create_system_directories(root: &Path) -> io::Result<()> {
+    // An image may link `/var/run` to a `/run` that it lacks.
+    if fs::symlink_metadata(root.join("run")).is_err() {
+        fs::create_dir(root.join("run")).map_err(context("making /run"))?;
+    }
+
+    for name in ["dev", "proc", "sys"] {
+        let path = root.join(name);
+        // A link is not good enough, because it would lead out of the container.
+        if fs::symlink_metadata(&path).is_ok_and(|metadata| metadata.is_dir()) {
+            continue;
+        }
+        replace_with_directory(&path).map_err(context(format!("making /{name}")))?;
+    }
+    Ok(())
+}
+
+fn replace_with_directory(path: &Path) -> io::Result<()> {
+    if let Err(error) = fs::remove_file(path)
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        return Err(error);
+    }
+    fs::create_dir(path)
+}
+
+/// Gives directories the owner and mode that they have in the image. In the image cache they belong
+/// to the user, who must be able to remove them.
+fn restore_directories(overlay: &Overlay, root: &Path) -> io::Result<()> {
+    for (path, (mode, uid, gid)) in &overlay.directories {
+        let directory = root.join(below_root(path));
+        let restored = lchown(&directory, Some(*uid), Some(*gid))
+            .and_then(|()| fs::set_permissions(&directory, fs::Permissions::from_mode(*mode)));
+        restored.map_err(context(format!("giving {} its owner", path.display())))?;
+    }
+    Ok(())
+}
+
+/// Returns the name in `/dev` under which the volume with this index is staged.
+fn staging_name(index: usize) -> PathBuf {
+    PathBuf::from(format!("volume-{index}"))
+}
+
+fn stage_volumes(volumes: &[Mount], root: &Path) -> io::Result<()> {
+    for (index, volume) in volumes.iter().enumerate() {
+        let staged = root.join("dev").join(staging_name(index));
+        create_mount_point(&staged, &volume.source)?;
+        bind(&volume.source, &staged, volume.read_only)?;
+    }
+    Ok(())
+}
+
+/// Makes `root` the `/` of this mount namespace, and unmounts the old one.
+fn switch_root(root: &Path) -> io::Result<()> {
+    chdir(root).map_err(context("entering the root"))?;
+    pivot_root(".", ".").map_err(context("changing the root"))?;
+    umount2(".", MntFlags::MNT_DETACH).map_err(context("letting go of the old root"))
+}
+
+/// Moves the staged volumes from `/dev` to their targets.
+fn move_volumes_into_place(volumes: &[Mount]) -> io::Result<()> {
+    // Relative names still work if a volume hides /dev.
+    chdir("/dev").map_err(context("entering /dev"))?;
+
+    for (index, volume) in volumes.iter().enumerate() {
+        let staged = staging_name(index);
+        let target = Path::new("/").join(&volume.target);
+        create_mount_point(&target, &staged)?;
+        mount(Some(&staged), &target, NONE, MsFlags::MS_MOVE, NONE)
+            .map_err(context(format!("mounting a volume at {}", target.display())))?;
+
+        let removed =
+            if staged.is_dir() { fs::remove_dir(&staged) } else { fs::remove_file(&staged) };
+        removed.map_err(context("removing a mount point from /dev"))?;
+    }
+
+    chdir("/").map_err(context("entering /"))
+}
+
+/// Gives each directory a mount of its own, which stays writable when the root becomes read-only.
+fn keep_writable(directories: &[PathBuf]) -> io::Result<()> {
+    for directory in directories {
+        fs::create_dir_all(directory)?;
+        bind(directory, directory, false)?;
+    }
+    Ok(())
+}
+
+/// Creates the working directory if the image lacks it, as container engines do.
+fn create_working_directory(directory: &Path) -> io::Result<()> {
+    let action = format!("making the working directory {}", directory.display());
+    match fs::create_dir_all(directory) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        other => other.map_err(context(action)),
+    }
+}
+
+/// Bind-mounts `source` at `target`. The bind is recursive, because the kernel locks the machine's
+/// mounts to each other.
 fn bind(source: &Path, target: &Path, read_only: bool) -> io::Result<()> {
     mount(Some(source), target, NONE, MsFlags::MS_BIND | MsFlags::MS_REC, NONE)
-        .map_err(doing(format!("mounting {} at {}", source.display(), target.display())))?;
+        .map_err(context(format!("mounting {} at {}", source.display(), target.display())))?;
     if read_only { remount_read_only(target) } else { Ok(()) }
 }
 
-/// A remount must repeat the flags that the machine has locked.
 fn remount_read_only(target: &Path) -> io::Result<()> {
-    let flags = statvfs(target).map_err(doing(format!("looking at {}", target.display())))?.flags();
-    let mut wanted = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
-    for (has, keep) in [
+    // A remount must repeat the flags that the machine has locked.
+    const LOCKABLE_FLAGS: [(FsFlags, MsFlags); 6] = [
         (FsFlags::ST_NOSUID, MsFlags::MS_NOSUID),
         (FsFlags::ST_NODEV, MsFlags::MS_NODEV),
         (FsFlags::ST_NOEXEC, MsFlags::MS_NOEXEC),
         (FsFlags::ST_NOATIME, MsFlags::MS_NOATIME),
         (FsFlags::ST_NODIRATIME, MsFlags::MS_NODIRATIME),
         (FsFlags::ST_RELATIME, MsFlags::MS_RELATIME),
-    ] {
-        if flags.contains(has) {
-            wanted |= keep;
+    ];
+
+    let current = statvfs(target).map_err(context(format!("looking at {}", target.display())))?;
+    let mut flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
+    for (status_flag, mount_flag) in LOCKABLE_FLAGS {
+        if current.flags().contains(status_flag) {
+            flags |= mount_flag;
         }
     }
-    mount(NONE, target, NONE, wanted, NONE)
-        .map_err(doing(format!("making {} read-only", target.display())))
+
+    mount(NONE, target, NONE, flags, NONE)
+        .map_err(context(format!("making {} read-only", target.display())))
 }
 
-/// A missing mount point is made: a file for a file, else a directory.
-fn make_target(target: &Path, source: &Path) -> io::Result<()> {
-    if fs::metadata(source)
-        .map_err(doing(format!("opening the volume {}", source.display())))?
-        .is_dir()
-    {
-        return fs::create_dir_all(target)
-            .map_err(doing(format!("making the mount point {}", target.display())));
+fn mount_tmpfs(target: &Path, flags: MsFlags, options: &str) -> nix::Result<()> {
+    mount(Some("tmpfs"), target, Some("tmpfs"), flags, Some(options))
+}
+
+/// Creates `target` if it is missing: as a directory if `source` is one, and otherwise as a file.
+fn create_mount_point(target: &Path, source: &Path) -> io::Result<()> {
+    let source_metadata = fs::metadata(source)
+        .map_err(context(format!("opening the volume {}", source.display())))?;
+    let action = format!("making the mount point {}", target.display());
+    if source_metadata.is_dir() {
+        return fs::create_dir_all(target).map_err(context(action));
     }
     if target.is_file() {
         return Ok(());
     }
+
     if let Some(parent) = target.parent() {
-        fs::create_dir_all(parent).map_err(doing(format!("making {}", parent.display())))?;
+        fs::create_dir_all(parent).map_err(context(format!("making {}", parent.display())))?;
     }
-    fs::File::options()
-        .create(true)
-        .append(true)
-        .open(target)
-        .map(drop)
-        .map_err(doing(format!("making the mount point {}", target.display())))
+    fs::File::options().create(true).append(true).open(target).map_err(context(action))?;
+    Ok(())
 }
 
-fn devices(dev: &Path) -> io::Result<()> {
-    let safe = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
-    mount(
-        Some("tmpfs"),
-        dev,
-        Some("tmpfs"),
-        MsFlags::MS_NOSUID | MsFlags::MS_STRICTATIME,
-        Some("mode=755,size=65536k"),
-    )
-    .map_err(doing("mounting /dev"))?;
+/// Mounts a `/dev` with the usual devices and links, and with `pts` and `shm`.
+fn mount_dev(dev: &Path) -> io::Result<()> {
+    mount_tmpfs(dev, MsFlags::MS_NOSUID | MsFlags::MS_STRICTATIME, "mode=755,size=65536k")
+        .map_err(context("mounting /dev"))?;
+
     for name in ["null", "zero", "full", "random", "urandom", "tty"] {
         let target = dev.join(name);
-        fs::File::create(&target).map_err(doing("making a device"))?;
+        fs::File::create(&target).map_err(context("making a device"))?;
         bind(&Path::new("/dev").join(name), &target, false)?;
     }
-    for (name, to) in [
+
+    for (name, link_target) in [
         ("fd", "/proc/self/fd"),
         ("stdin", "/proc/self/fd/0"),
         ("stdout", "/proc/self/fd/1"),
         ("stderr", "/proc/self/fd/2"),
         ("ptmx", "pts/ptmx"),
     ] {
-        symlink(to, dev.join(name)).map_err(doing("making a link in /dev"))?;
+        symlink(link_target, dev.join(name)).map_err(context("making a link in /dev"))?;
     }
+
     for name in ["pts", "shm"] {
-        fs::create_dir(dev.join(name)).map_err(doing("making a directory in /dev"))?;
+        fs::create_dir(dev.join(name)).map_err(context("making a directory in /dev"))?;
     }
-    mount(
-        Some("devpts"),
-        &dev.join("pts"),
-        Some("devpts"),
-        safe,
-        Some("newinstance,ptmxmode=0666,mode=620"),
-    )
-    .map_err(doing("mounting /dev/pts"))?;
-    mount(
-        Some("shm"),
-        &dev.join("shm"),
-        Some("tmpfs"),
-        safe | MsFlags::MS_NODEV,
-        Some(SHARED_MEMORY),
-    )
-    .map_err(doing("mounting /dev/shm"))
+
+    let pts_flags = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
+    let pts_options = "newinstance,ptmxmode=0666,mode=620";
+    mount(Some("devpts"), &dev.join("pts"), Some("devpts"), pts_flags, Some(pts_options))
+        .map_err(context("mounting /dev/pts"))?;
+
+    let shm_flags = pts_flags | MsFlags::MS_NODEV;
+    mount(Some("shm"), &dev.join("shm"), Some("tmpfs"), shm_flags, Some(SHARED_MEMORY_OPTIONS))
+        .map_err(context("mounting /dev/shm"))
 }
 
-fn proc(proc: &Path) -> io::Result<()> {
-    let safe = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    mount(Some("proc"), proc, Some("proc"), safe, NONE).map_err(doing("mounting /proc"))?;
+fn mount_proc(proc: &Path) -> io::Result<()> {
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    mount(Some("proc"), proc, Some("proc"), flags, NONE).map_err(context("mounting /proc"))?;
+
     for name in PROC_READ_ONLY {
         let path = proc.join(name);
         if path.exists() {
             bind(&path, &path, true)?;
         }
     }
+
     for name in PROC_MASKED {
         let path = proc.join(name);
         if path.exists() {
@@ -318,29 +370,29 @@ fn proc(proc: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The container's own `/sys`; where the machine hides parts of its own, only that one can be
-/// shown.
-fn sys(sys: &Path) -> io::Result<()> {
-    let safe = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC | MsFlags::MS_RDONLY;
-    match mount(Some("sysfs"), sys, Some("sysfs"), safe, NONE) {
+fn mount_sys(sys: &Path) -> io::Result<()> {
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC | MsFlags::MS_RDONLY;
+    match mount(Some("sysfs"), sys, Some("sysfs"), flags, NONE) {
+        // If the machine hides parts of its `/sys`, the kernel refuses a new one.
         Err(nix::errno::Errno::EPERM) => bind(Path::new("/sys"), sys, true),
-        other => other.map_err(doing("mounting /sys")),
+        other => other.map_err(context("mounting /sys")),
     }
 }
 
-/// Start scripts read their memory limit where cgroup v2 has it. These are plain files, also where
-/// the machine has v1 or gives no cgroup.
-fn cgroup(folder: &Path, memory: Option<u64>) -> io::Result<()> {
+/// Writes the memory limit where cgroup v2 has it, because start scripts read it there.
+///
+/// These are plain files, so they also exist if the machine has cgroup v1 or gives us no cgroup.
+fn mount_cgroup_files(folder: &Path, memory_limit: Option<u64>) -> io::Result<()> {
     if !folder.is_dir() {
         return Ok(());
     }
-    let safe = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    mount(Some("tmpfs"), folder, Some("tmpfs"), safe, Some("mode=755,size=64k"))
-        .map_err(doing("mounting /sys/fs/cgroup"))?;
-    let limit = memory.map_or_else(|| "max".to_owned(), |bytes| bytes.to_string());
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+    mount_tmpfs(folder, flags, "mode=755,size=64k").map_err(context("mounting /sys/fs/cgroup"))?;
+
+    let limit = memory_limit.map_or_else(|| "max".to_owned(), |bytes| bytes.to_string());
     for (name, content) in [("cgroup.controllers", "memory"), ("memory.max", limit.as_str())] {
         fs::write(folder.join(name), format!("{content}\n"))
-            .map_err(doing(format!("writing /sys/fs/cgroup/{name}")))?;
+            .map_err(context(format!("writing /sys/fs/cgroup/{name}")))?;
     }
     remount_read_only(folder)
 }

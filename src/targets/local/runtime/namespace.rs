@@ -1,5 +1,7 @@
-//! Making namespaces and working in them: always on a short thread of its own, since a thread that
-//! joined cannot be given back.
+//! Creates Linux namespaces and runs code inside them.
+//!
+//! The code always runs on a short-lived thread of its own, because a thread that has joined a
+//! namespace cannot be reused.
 
 use nix::sched::{CloneFlags, setns, unshare};
 use std::{
@@ -10,83 +12,102 @@ use std::{
 };
 use tokio::{runtime::Handle, sync::oneshot};
 
-/// Namespaces that are kept alive by their open descriptors.
+/// A set of namespaces, kept alive by their open descriptors.
 #[derive(Clone, Debug)]
-pub(super) struct Namespaces(Arc<Vec<(OwnedFd, CloneFlags)>>);
+pub(super) struct Namespaces {
+    /// The network namespace comes first.
+    members: Arc<Vec<OpenNamespace>>,
+}
+
+#[derive(Debug)]
+struct OpenNamespace {
+    descriptor: OwnedFd,
+    kind: CloneFlags,
+}
 
 impl Namespaces {
-    /// New network, UTS and IPC namespaces with the host name, set up by `prepare` from within.
+    /// Creates a network namespace and, if there is a host name, UTS and IPC namespaces too.
+    ///
+    /// `prepare` runs inside them, and its result is returned with them.
     pub(super) async fn create<T: Send + 'static>(
         hostname: Option<String>,
         prepare: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<(Self, T)> {
-        on_thread(move || {
-            let mut flags = vec![("net", CloneFlags::CLONE_NEWNET)];
-            if hostname.is_some() {
-                flags
-                    .extend([("uts", CloneFlags::CLONE_NEWUTS), ("ipc", CloneFlags::CLONE_NEWIPC)]);
-            }
-            unshare(flags.iter().map(|(_, flag)| *flag).collect())?;
-            if let Some(hostname) = hostname {
-                nix::unistd::sethostname(hostname)?;
-            }
-            let made = prepare()?;
-            let open = |name| File::open(format!("/proc/thread-self/ns/{name}")).map(OwnedFd::from);
-            let opened: io::Result<Vec<_>> =
-                flags.into_iter().map(|(name, flag)| Ok((open(name)?, flag))).collect();
-            Ok((Self(Arc::new(opened?)), made))
-        })
-        .await
+        run_on_new_thread(move || Self::create_on_this_thread(hostname, prepare)).await
     }
 
-    /// The network namespace.
+    fn create_on_this_thread<T>(
+        hostname: Option<String>,
+        prepare: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<(Self, T)> {
+        let mut kinds = vec![("net", CloneFlags::CLONE_NEWNET)];
+        if hostname.is_some() {
+            kinds.push(("uts", CloneFlags::CLONE_NEWUTS));
+            kinds.push(("ipc", CloneFlags::CLONE_NEWIPC));
+        }
+        unshare(kinds.iter().map(|(_, kind)| *kind).collect())?;
+
+        if let Some(hostname) = hostname {
+            nix::unistd::sethostname(hostname)?;
+        }
+        let prepared = prepare()?;
+
+        let mut members = Vec::new();
+        for (name, kind) in kinds {
+            let file = File::open(format!("/proc/thread-self/ns/{name}"))?;
+            members.push(OpenNamespace { descriptor: OwnedFd::from(file), kind });
+        }
+        Ok((Self { members: Arc::new(members) }, prepared))
+    }
+
+    /// Returns the descriptor of the network namespace.
     pub(super) fn network(&self) -> &OwnedFd {
-        // `create` always puts it first.
-        &self.0[0].0
+        &self.members[0].descriptor
     }
 
-    /// Does blocking work within; what it starts or opens belongs there.
+    /// Runs blocking `work` inside the namespaces. Its child processes and sockets belong to them.
     pub(super) async fn inside<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let these = self.clone();
-        on_thread(move || {
-            for (namespace, flag) in these.0.iter() {
-                setns(namespace, *flag)?;
-            }
+        let namespaces = self.clone();
+        run_on_new_thread(move || {
+            namespaces.move_this_thread_in()?;
             work()
         })
         .await
     }
+
+    fn move_this_thread_in(&self) -> io::Result<()> {
+        for namespace in self.members.as_slice() {
+            setns(&namespace.descriptor, namespace.kind)?;
+        }
+        Ok(())
+    }
 }
 
-/// Does blocking work on a thread that ends with it and knows the runtime.
-async fn on_thread<T: Send + 'static>(
+/// Runs blocking `work` on a thread that ends afterwards. `work` may use the current Tokio runtime.
+async fn run_on_new_thread<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let runtime = Handle::current();
-    let (done, result) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     std::thread::Builder::new().name("namespace".into()).spawn(move || {
         let _runtime = runtime.enter();
-        // Nobody may wait any more; then the result is dropped, which closes what was made.
-        let _ = done.send(work());
+        // If the caller no longer waits, the result is dropped, which closes its resources.
+        let _ = sender.send(work());
     })?;
-    result.await.map_err(|_| io::Error::other("the thread for a namespace panicked"))?
+    receiver.await.map_err(|_| io::Error::other("the thread for a namespace panicked"))?
 }
 
-/// Writes kernel settings of the namespaces that this thread is in; those that the kernel does not
-/// have are left out.
+/// Sets sysctls in the namespaces of this thread. Skips settings that the kernel does not have.
 pub(super) fn set_sysctls(settings: &[(&str, &str)]) -> io::Result<()> {
     for (name, value) in settings {
-        match fs::write(format!("/proc/sys/{name}"), value) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(io::Error::new(
-                    error.kind(),
-                    format!("setting {name} to {value}: {error}"),
-                ));
-            }
-            _ => {}
+        if let Err(error) = fs::write(format!("/proc/sys/{name}"), value)
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            let message = format!("setting {name} to {value}: {error}");
+            return Err(io::Error::new(error.kind(), message));
         }
     }
     Ok(())

@@ -1,7 +1,12 @@
-//! The network of one cluster: a hub namespace in which pods, Services and the resolver meet.
+//! The network of one local cluster.
+//!
+//! Its centre is the hub, a network namespace to which every pod is connected. The hub routes
+//! between the pods, runs the DNS resolver, and holds the nftables rules for Services, network
+//! policies and cut links.
 
 use super::{
-    Isolation, Names, ServiceRule, link,
+    Isolation, Names, ServiceRule,
+    link::{self, LoopbackRoute},
     namespace::{Namespaces, set_sysctls},
     policies, resolver, services,
 };
@@ -17,7 +22,7 @@ use std::{
     io,
     net::{Ipv4Addr, SocketAddr},
     sync::{
-        Arc, Mutex, PoisonError, RwLock,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock,
         atomic::{AtomicU32, Ordering},
     },
 };
@@ -26,95 +31,91 @@ use tokio::{
     task::JoinSet,
 };
 
-/// The network of one cluster: a namespace of its own in which pods, Services and the resolver
-/// meet.
+const DNS_PORT: u16 = 53;
+/// How many removed pods are collected before their namespaces are closed. Each holds three
+/// descriptors.
+const MAX_REMOVED_PODS: usize = 32;
+
+/// The network of one cluster: a network namespace that connects pods, Services and the resolver.
 #[derive(Debug)]
 pub struct Network {
     name: String,
     hub: Namespaces,
+    /// Configures the hub.
     netlink: rtnetlink::Handle,
-    links: AtomicU32,
-    addresses: Mutex<Addresses>,
-    graves: Mutex<Vec<Namespaces>>,
+    next_link_index: AtomicU32,
+    addresses: Mutex<AddressPool>,
+    /// The namespaces of removed pods, until they are closed in one batch.
+    removed_pods: Mutex<Vec<Namespaces>>,
+    /// The DNS records, shared with the resolver.
     names: Arc<RwLock<Arc<Names>>>,
-    // Aborts its tasks when dropped.
+    /// Aborts the resolver's tasks when dropped.
     _resolver: JoinSet<()>,
 }
 
-/// How many removed pods are kept; each holds three descriptors.
-const GRAVES: usize = 32;
-
 #[derive(Debug, Default)]
-struct Addresses {
+struct AddressPool {
+    /// The addresses that pods have now.
     taken: BTreeSet<Ipv4Addr>,
-    last: u16,
-    /// Those of the host of Compose containers, besides its gateway.
-    of_host: BTreeSet<Ipv4Addr>,
+    /// The last two bytes of the address that was allocated last.
+    last_suffix: u16,
+    /// The addresses of the host of Compose containers, besides its gateway.
+    host_addresses: BTreeSet<Ipv4Addr>,
 }
 
 impl Network {
-    /// Addresses of pods.
-    const PODS: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 244, 0, 0), 16);
-    /// The node's own address: probes come from it, and a pod's connections to itself through a
-    /// Service.
+    /// The range of pod addresses, and its prefix length.
+    const POD_RANGE: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 244, 0, 0), 16);
+    /// The node's own address. It is the source of probes, and of a pod's connections to itself
+    /// through a Service.
     pub const NODE: Ipv4Addr = Ipv4Addr::new(10, 244, 0, 1);
-    /// Where the resolver answers, on port 53 by UDP and TCP.
+    /// The ClusterIP at which the resolver answers, on port 53 by UDP and TCP.
     pub const RESOLVER: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
-    /// The resolver's own address among the pods, which policies judge.
+    /// The resolver's own address in the pod range. Network policies apply to this address.
     pub const NAME_SERVER: Ipv4Addr = Ipv4Addr::new(10, 244, 255, 254);
+    /// The addresses that the hub always has, and that no pod can get.
+    const HUB_ADDRESSES: [Ipv4Addr; 3] = [Self::NODE, Self::NAME_SERVER, HOST_GATEWAY];
 
-    /// A new network without pods; `name` is for messages.
+    /// Creates a network without pods. `name` appears in error messages.
     ///
     /// # Errors
-    /// [`TargetError::Broken`] when the kernel refuses.
+    /// [`TargetError::Broken`] if the kernel refuses.
     pub async fn new(name: &str) -> Result<Arc<Self>, TargetError> {
-        let broken = |doing: &str| {
-            let doing = format!("{doing} of the network {name}");
-            move |error: io::Error| TargetError::broken(doing, error)
-        };
-        let (hub, netlink) = Namespaces::create(None, || {
-            set_sysctls(&[
-                ("net/ipv4/ip_forward", "1"),
-                ("net/ipv4/conf/all/rp_filter", "0"),
-                ("net/ipv4/conf/default/rp_filter", "0"),
-                ("net/ipv4/conf/all/send_redirects", "0"),
-                ("net/ipv4/conf/default/send_redirects", "0"),
-                ("net/ipv4/icmp_ratelimit", "0"),
-                ("net/ipv6/conf/default/disable_ipv6", "1"),
-            ])?;
-            link::connect()
-        })
-        .await
-        .map_err(broken("making the namespace"))?;
-        let (range, prefix) = services::CLUSTER_IPS;
-        // The hub plays the host of Compose containers too. It has no route out, and refuses each
-        // port that is not published.
-        link::loopback(
-            &netlink,
-            &[Self::NODE, Self::NAME_SERVER, HOST_GATEWAY],
-            Some((range, prefix, Self::NODE)),
-        )
-        .await
-        .map_err(broken("setting up the addresses"))?;
-        let (pods, prefix) = Self::PODS;
-        link::nowhere(&netlink, pods, prefix)
+        let (hub, netlink) = Namespaces::create(None, prepare_hub)
             .await
-            .map_err(broken("making the link that leads nowhere"))?;
-        // Asked once for a second: as long as a connection attempt waits before it repeats itself.
+            .map_err(|error| network_error("making the namespace", name, error))?;
+
+        // The hub also acts as the host of Compose containers. It has no route to the outside, and
+        // refuses every port that is not published.
+        let (range, prefix) = services::CLUSTER_IPS;
+        let cluster_ips = LoopbackRoute { range, prefix, source: Self::NODE };
+        link::loopback(&netlink, &Self::HUB_ADDRESSES, cluster_ips)
+            .await
+            .map_err(|error| network_error("setting up the addresses", name, error))?;
+
+        let (pod_range, pod_prefix) = Self::POD_RANGE;
+        link::nowhere(&netlink, pod_range, pod_prefix)
+            .await
+            .map_err(|error| network_error("making the link that leads nowhere", name, error))?;
+        // Send only one ARP request on that link. It times out after a second, which is as long as
+        // a connection attempt waits before it retries.
         hub.inside(|| set_sysctls(&[("net/ipv4/neigh/nowhere/mcast_solicit", "1")]))
             .await
-            .map_err(broken("setting it up"))?;
+            .map_err(|error| network_error("setting it up", name, error))?;
+
         let names = Arc::new(RwLock::new(Arc::new(Names::default())));
-        let resolver = resolver::start(&hub, SocketAddr::from((Self::NAME_SERVER, 53)), &names)
+        let resolver_address = SocketAddr::from((Self::NAME_SERVER, DNS_PORT));
+        let resolver = resolver::start(&hub, resolver_address, &names)
             .await
-            .map_err(broken("starting the resolver"))?;
+            .map_err(|error| network_error("starting the resolver", name, error))?;
+
         let network = Self {
             name: name.to_owned(),
             hub,
             netlink,
-            links: AtomicU32::new(link::FIRST),
+            next_link_index: AtomicU32::new(link::FIRST),
             addresses: Mutex::default(),
-            graves: Mutex::default(),
+            removed_pods: Mutex::default(),
             names,
             _resolver: resolver,
         };
@@ -125,84 +126,77 @@ impl Network {
     /// Replaces all Services at once.
     ///
     /// # Errors
-    /// [`TargetError::Broken`] when `nft` refuses.
+    /// [`TargetError::Broken`] if `nft` rejects the rules.
     pub async fn set_services(&self, rules: &[ServiceRule]) -> Result<(), TargetError> {
         let mut hosts = vec![HOST_GATEWAY];
-        hosts.extend(
-            self.addresses.lock().unwrap_or_else(PoisonError::into_inner).of_host.iter().copied(),
-        );
-        self.load("setting the Services", services::rules(rules, &hosts, Self::NODE)).await
+        hosts.extend(self.lock_addresses().host_addresses.iter().copied());
+        self.load_rules("setting the Services", services::rules(rules, &hosts, Self::NODE)).await
     }
 
-    /// Makes an address the hub's own, like the gateway: what is sent to it reaches a published
-    /// port or is refused.
+    /// Adds an address to the hub. As with the gateway, a connection to it reaches a published port
+    /// or is refused.
     ///
     /// # Errors
-    /// [`TargetError::Broken`] when the kernel refuses.
+    /// [`TargetError::Broken`] if the kernel refuses.
     pub(in crate::targets::local) async fn add_host_address(
         &self,
         address: Ipv4Addr,
     ) -> Result<(), TargetError> {
-        let is_new = !Self::is_own(address)
-            && self
-                .addresses
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner)
-                .of_host
-                .insert(address);
+        if Self::HUB_ADDRESSES.contains(&address) {
+            return Ok(());
+        }
+        let is_new = self.lock_addresses().host_addresses.insert(address);
         if !is_new {
             return Ok(());
         }
-        let added = link::add_own(&self.netlink, address).await;
-        added.map_err(|error| {
-            TargetError::broken(
-                format!("giving {address} to the host of the network {}", self.name),
-                error,
-            )
+
+        link::add_own(&self.netlink, address).await.map_err(|error| {
+            let action = format!("giving {address} to the host of the network {}", self.name);
+            TargetError::broken(action, error)
         })
     }
 
-    /// Replaces what is cut between pods: a table of its own, so that Services change nothing of
-    /// it, nor it of them.
+    /// Replaces the set of cut links between pods. Cuts have their own nftables table, so they
+    /// change independently of Services.
     ///
     /// # Errors
-    /// [`TargetError::Broken`] when `nft` refuses.
+    /// [`TargetError::Broken`] if `nft` rejects the rules.
     pub(in crate::targets::local) async fn set_cuts(&self, ways: &Ways) -> Result<(), TargetError> {
-        self.load("cutting links", links::rules("cuts", ways)).await
+        self.load_rules("cutting links", links::rules("cuts", ways)).await
     }
 
-    /// Replaces what policies forbid; connections are judged by it from now on.
+    /// Replaces the rules of all network policies. They apply to connections from now on.
     ///
     /// # Errors
-    /// [`TargetError::Broken`] when `nft` refuses.
+    /// [`TargetError::Broken`] if `nft` rejects the rules.
     pub async fn set_policies(&self, isolations: &[Isolation]) -> Result<(), TargetError> {
-        self.load("setting the policies", policies::rules("policies", isolations, Self::NODE)).await
+        let rules = policies::rules("policies", isolations, Self::NODE);
+        self.load_rules("setting the policies", rules).await
     }
 
-    async fn load(&self, doing: &str, rules: String) -> Result<(), TargetError> {
+    /// Loads nftables rules into the hub. `action` describes the change in an error message.
+    async fn load_rules(&self, action: &str, rules: String) -> Result<(), TargetError> {
         let loaded = self.hub.inside(move || services::load(&rules)).await;
-        loaded.map_err(|error| {
-            TargetError::broken(format!("{doing} of the network {}", self.name), error)
-        })
+        loaded.map_err(|error| network_error(action, &self.name, error))
     }
 
-    /// Whether policies can be enforced here: loads every kind of rule that they need, and takes it
-    /// away at once.
+    /// Checks that network policies can be enforced here. Loads every kind of rule that they need,
+    /// and removes the rules again at once.
     ///
     /// # Errors
-    /// What is lacking.
+    /// If `nft` or a feature of the kernel is missing.
     pub async fn try_policies(&self) -> io::Result<()> {
-        let text =
-            policies::rules("tried", &policies::example(), Self::NODE) + &links::no_rules("tried");
-        self.hub.inside(move || services::load(&text)).await
+        let mut rules = policies::rules("tried", &policies::example(), Self::NODE);
+        rules.push_str(&links::no_rules("tried"));
+        self.hub.inside(move || services::load(&rules)).await
     }
 
-    /// Replaces all names at once.
+    /// Replaces all DNS records at once.
     pub fn set_names(&self, names: Names) {
         *self.names.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(names);
     }
 
-    /// Whether the name of a Service leads to this address.
+    /// Whether the DNS name of any Service resolves to `address`.
     pub(in crate::targets::local) fn has_service_name(&self, address: Ipv4Addr) -> bool {
         let names = self.names.read().unwrap_or_else(PoisonError::into_inner);
         names.addresses.iter().any(|(name, addresses)| {
@@ -213,7 +207,7 @@ impl Network {
     /// Connects from the node, as a probe does.
     ///
     /// # Errors
-    /// As `connect`.
+    /// The same as for [`TcpStream::connect`].
     pub async fn dial(&self, to: SocketAddr) -> io::Result<TcpStream> {
         dial(&self.hub, to).await
     }
@@ -222,54 +216,90 @@ impl Network {
         &self.netlink
     }
 
-    /// A number for a new pair, never used again.
+    /// Returns the interface index for a new veth pair. An index is never reused.
     pub(super) fn next_link(&self) -> u32 {
-        self.links.fetch_add(1, Ordering::Relaxed)
+        self.next_link_index.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Takes the wanted address, or the next free one: addresses come back only after all others
-    /// had their turn.
+    /// Allocates the `wanted` pod address, or else the next free one. Returns `None` if the wanted
+    /// address is in use, or none is free.
+    ///
+    /// Addresses are allocated round-robin, so a released one is reused only after all the others.
     pub(super) fn take(&self, wanted: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
-        let mut addresses = self.addresses.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(wanted) = wanted {
-            return (!Self::is_own(wanted) && addresses.taken.insert(wanted)).then_some(wanted);
+        let mut pool = self.lock_addresses();
+        match wanted {
+            Some(address) => pool.try_take(address).then_some(address),
+            None => pool.take_next_free(),
         }
+    }
+
+    /// Makes a pod's address available again.
+    pub(super) fn give_back(&self, address: Ipv4Addr) {
+        self.lock_addresses().taken.remove(&address);
+    }
+
+    /// Keeps a removed pod's namespaces open until there is a batch of them, or the network is
+    /// dropped.
+    ///
+    /// Each time the kernel deletes veth pairs, whether one or many, it blocks all changes to links
+    /// for tens of milliseconds.
+    pub(super) fn bury(&self, pod: Namespaces) {
+        let mut removed_pods = self.removed_pods.lock().unwrap_or_else(PoisonError::into_inner);
+        removed_pods.push(pod);
+        if removed_pods.len() >= MAX_REMOVED_PODS {
+            removed_pods.clear();
+        }
+    }
+
+    fn lock_addresses(&self) -> MutexGuard<'_, AddressPool> {
+        self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl AddressPool {
+    /// Marks `address` as taken. Returns `false` if the hub or a pod has it already.
+    fn try_take(&mut self, address: Ipv4Addr) -> bool {
+        !Network::HUB_ADDRESSES.contains(&address) && self.taken.insert(address)
+    }
+
+    fn take_next_free(&mut self) -> Option<Ipv4Addr> {
         for _ in 0..u16::MAX {
-            addresses.last = addresses.last.wrapping_add(1);
-            let [high, low] = addresses.last.to_be_bytes();
+            self.last_suffix = self.last_suffix.wrapping_add(1);
+            let [high, low] = self.last_suffix.to_be_bytes();
             let address = Ipv4Addr::new(10, 244, high, low);
-            if !matches!(low, 0 | 255) && !Self::is_own(address) && addresses.taken.insert(address)
-            {
+
+            let looks_like_network_or_broadcast = matches!(low, 0 | 255);
+            if !looks_like_network_or_broadcast && self.try_take(address) {
                 return Some(address);
             }
         }
         None
     }
-
-    fn is_own(address: Ipv4Addr) -> bool {
-        [Self::NODE, Self::NAME_SERVER, HOST_GATEWAY].contains(&address)
-    }
-
-    /// Keeps what is left of a removed pod until there is more of it, or the network goes: for
-    /// every pair that is taken away, alone or together with others, the kernel makes everybody
-    /// wait for tens of milliseconds who wants to change a link.
-    pub(super) fn bury(&self, pod: Namespaces) {
-        let mut graves = self.graves.lock().unwrap_or_else(PoisonError::into_inner);
-        graves.push(pod);
-        if graves.len() >= GRAVES {
-            graves.clear();
-        }
-    }
-
-    pub(super) fn give_back(&self, address: Ipv4Addr) {
-        self.addresses.lock().unwrap_or_else(PoisonError::into_inner).taken.remove(&address);
-    }
 }
 
-/// Connects from within namespaces: a socket stays where it was made.
+/// Turns this thread's new network namespace into a router, and opens a netlink socket in it.
+fn prepare_hub() -> io::Result<rtnetlink::Handle> {
+    set_sysctls(&[
+        ("net/ipv4/ip_forward", "1"),
+        ("net/ipv4/conf/all/rp_filter", "0"),
+        ("net/ipv4/conf/default/rp_filter", "0"),
+        ("net/ipv4/conf/all/send_redirects", "0"),
+        ("net/ipv4/conf/default/send_redirects", "0"),
+        ("net/ipv4/icmp_ratelimit", "0"),
+        ("net/ipv6/conf/default/disable_ipv6", "1"),
+    ])?;
+    link::connect()
+}
+
+fn network_error(action: &str, network_name: &str, error: io::Error) -> TargetError {
+    TargetError::broken(format!("{action} of the network {network_name}"), error)
+}
+
+/// Connects from inside the namespaces `from`. Only the socket needs to be created there, because a
+/// socket stays in its network namespace.
 pub(super) async fn dial(from: &Namespaces, to: SocketAddr) -> io::Result<TcpStream> {
-    let socket = from
-        .inside(move || if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() })
-        .await?;
+    let create_socket =
+        move || if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() };
+    let socket = from.inside(create_socket).await?;
     socket.connect(to).await
 }

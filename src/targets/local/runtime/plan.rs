@@ -1,49 +1,51 @@
-//! What the node passes to the processes of a container, in files of the container's directory.
+//! The instructions for the processes that start or join a container.
+//!
+//! The node writes them as JSON files into the container's directory, and `container` reads them.
 
 use super::{ContainerSpec, Mount};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, path::PathBuf};
 
-/// Everything that a container's process needs to know to become itself.
+/// Everything that a new process needs to set up a container and run its command.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Plan {
     /// The tree that becomes `/`.
     pub(super) root: PathBuf,
-    /// What the root is put together from, where it is an image of a registry.
+    /// The layers of the root, if it comes from a registry's image.
     pub(super) overlay: Option<Overlay>,
-    /// What of this machine, or of the container's directory, is put into it first, in this order;
-    /// targets have no first slash.
+    /// Bind mounts from this machine or from the container's directory. They are made in this
+    /// order, before the volumes. Their targets have no leading slash.
     pub(super) binds: Vec<Mount>,
-    /// What was asked for; here targets of mounts have no first slash either.
+    /// The requested container. The targets of its mounts have no leading slash either.
     pub(super) spec: ContainerSpec,
-    /// Groups cannot be set where there is only a single user.
+    /// Whether to set supplementary groups, which is impossible if the node has only one user.
     pub(super) set_groups: bool,
-    /// Its control group, if it has one.
+    /// The container's cgroup, if it has one.
     pub(super) cgroup: Option<PathBuf>,
 }
 
-/// An image below, and what the container writes above it.
+/// The layers of an overlay file system: the image below, the container's changes above.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Overlay {
     /// The unpacked image.
     pub(super) lower: PathBuf,
-    /// A folder of the container's own.
+    /// The folder that receives the container's changes.
     pub(super) upper: PathBuf,
-    /// Mode, uid and gid of the directories that have others in `lower`.
+    /// The mode, uid and gid to restore on directories that have different ones in `lower`.
     pub(super) directories: BTreeMap<PathBuf, (u32, u32, u32)>,
 }
 
-/// What a process that joins a container runs.
+/// A command to run in an existing container.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Joining {
-    /// The container's plan.
+    /// The file with the container's plan.
     pub(super) plan: PathBuf,
-    /// The container's first process, as the node numbers it.
+    /// The PID of the container's main process, as seen from the node.
     pub(super) pid: i32,
     /// Program and arguments.
     pub(super) command: Vec<String>,
-    /// What is added to the environment.
+    /// Variables to add to the container's environment.
     pub(super) environment: Vec<(String, String)>,
-    /// Where the reason goes if it cannot start.
+    /// The file that receives the error if the command cannot start.
     pub(super) answer: PathBuf,
 }

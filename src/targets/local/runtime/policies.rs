@@ -1,5 +1,6 @@
-//! Network policies as packet filter: a table of its own, so that Services and cuts change nothing
-//! of it, nor it of them.
+//! Translates network policies into nftables rules.
+//!
+//! The rules have their own table, so they change independently of Services and cut links.
 
 pub use crate::manifest::network_policy::Direction;
 use crate::targets::links::no_rules;
@@ -9,164 +10,209 @@ use std::{
     net::Ipv4Addr,
 };
 
-/// A pod that policies isolate in one direction, and what they still allow there.
+/// A pod that policies isolate in one direction, and the connections that they still allow.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Isolation {
     /// The pod's address.
     pub pod: Ipv4Addr,
-    /// Of the connections that come in or of those that go out.
+    /// Whether incoming or outgoing connections are restricted.
     pub direction: Direction,
-    /// Each allows some; without any, all are dropped.
+    /// A connection is dropped unless one of these allows it.
     pub allowed: BTreeSet<Allowed>,
 }
 
-/// Connections that are allowed: with these peers, at these ports of the destination.
+/// A set of allowed connections, by peer and destination port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Allowed {
-    /// Who is at the other end.
+    /// The other end of the connection.
     pub peers: Peers,
-    /// Where; at any port and by any protocol without.
+    /// The destination ports. `None` allows every port and protocol.
     pub ports: Option<Ports>,
 }
 
-/// Who may be at the other end of a connection.
+/// The addresses that may be at the other end of a connection.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Peers {
     /// Any peer.
     All,
     /// Pods, by their addresses.
     Pods(BTreeSet<Ipv4Addr>),
-    /// A range of addresses without some of them.
+    /// An `ipBlock`: its `cidr` and its `except` ranges.
     Block(Block, Vec<Block>),
 }
 
 impl Peers {
-    /// Whether an address is one of theirs.
+    /// Whether `address` is one of these peers.
     #[must_use]
     pub fn have(&self, address: Ipv4Addr) -> bool {
         match self {
             Self::All => true,
             Self::Pods(addresses) => addresses.contains(&address),
             Self::Block(block, except) => {
-                block.has(address) && !except.iter().any(|block| block.has(address))
+                block.contains(address) && !except.iter().any(|block| block.contains(address))
             }
         }
     }
 }
 
-/// Addresses that begin alike: the first one, and how many bits they share.
+/// An IPv4 range: its first address and its prefix length, as in CIDR notation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Block(Ipv4Addr, u8);
 
 impl Block {
-    /// From `10.0.0.0/8`; `None` for what is none of IPv4.
+    /// Parses a range such as `10.0.0.0/8`. Returns `None` if `text` is not an IPv4 range.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        let (address, bits) = text.split_once('/')?;
-        let bits = bits.parse().ok().filter(|bits| *bits <= 32)?;
-        Some(Self::around(address.parse().ok()?, bits))
+        let (address, prefix) = text.split_once('/')?;
+        let prefix: u8 = prefix.parse().ok()?;
+        if prefix > 32 {
+            return None;
+        }
+        Some(Self::containing(address.parse().ok()?, prefix))
     }
 
-    fn around(address: Ipv4Addr, bits: u8) -> Self {
-        let mask = u32::MAX.checked_shl(32 - u32::from(bits)).unwrap_or(0);
-        Self((u32::from(address) & mask).into(), bits)
+    /// Returns the range with this prefix length that contains `address`.
+    fn containing(address: Ipv4Addr, prefix: u8) -> Self {
+        let mask = u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0);
+        let first_address = Ipv4Addr::from(u32::from(address) & mask);
+        Self(first_address, prefix)
     }
 
-    fn has(self, address: Ipv4Addr) -> bool {
-        Self::around(address, self.1) == self
+    fn contains(self, address: Ipv4Addr) -> bool {
+        let Self(_, prefix) = self;
+        Self::containing(address, prefix) == self
     }
 }
 
 impl fmt::Display for Block {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.0, self.1)
+        let Self(first_address, prefix) = self;
+        write!(f, "{first_address}/{prefix}")
     }
 }
 
-/// Ports of one protocol.
+/// A range of ports of one protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ports {
     /// `tcp`, `udp` or `sctp`.
     pub protocol: &'static str,
-    /// The first and the last one.
+    /// The first and the last port.
     pub range: (u16, u16),
 }
 
-/// The whole rule set; no table where nobody is isolated. Forwarded packets meet it behind
-/// Services, with the addresses of pods, and both ends must allow them. Only new connections are
-/// judged: those that are established go on. What the node sends, probes among it, is not
-/// forwarded, and a pod always reaches itself and its node.
+/// Returns the nftables script that replaces `table`. If no pod is isolated, it only deletes the
+/// table.
+///
+/// * Forwarded packets are checked after Services have translated them, so they carry the addresses
+///   of pods. Both ends must allow them.
+/// * Only new connections are checked. Established ones continue.
+/// * The node's own packets, including probes, are not forwarded and so are not checked.
+/// * A pod can always reach itself and its node.
 pub(super) fn rules(table: &str, isolations: &[Isolation], node: Ipv4Addr) -> String {
     let mut rules = no_rules(table);
     if isolations.is_empty() {
         return rules;
     }
     let _ = writeln!(rules, "table inet {table} {{");
-    let (mut ingress, mut egress) = (Vec::new(), Vec::new());
-    for (number, Isolation { pod, direction, allowed }) in isolations.iter().enumerate() {
-        let (isolated, peer) = match direction {
-            Direction::Ingress => (&mut ingress, "saddr"),
-            Direction::Egress => (&mut egress, "daddr"),
-        };
-        isolated.push(format!("{pod} : jump p{number}"));
-        let _ = writeln!(rules, " chain p{number} {{\n  ip {peer} {pod} return");
-        for allowed in allowed {
-            let _ = writeln!(rules, "  {}{}return", of(&allowed.peers, peer), at(allowed.ports));
+
+    let mut ingress_jumps = Vec::new();
+    let mut egress_jumps = Vec::new();
+    for (number, isolation) in isolations.iter().enumerate() {
+        write_pod_chain(&mut rules, number, isolation);
+        let jump = format!("{} : jump p{number}", isolation.pod);
+        match isolation.direction {
+            Direction::Ingress => ingress_jumps.push(jump),
+            Direction::Egress => egress_jumps.push(jump),
         }
-        let _ = writeln!(rules, "  drop\n }}");
     }
-    let judged = [("saddr", egress), ("daddr", ingress)].map(|(end, isolated)| {
-        if isolated.is_empty() {
-            String::new()
-        } else {
-            format!("  ip {end} vmap {{ {} }}\n", isolated.join(", "))
-        }
-    });
+
+    let dispatch = dispatch_rule("saddr", &egress_jumps) + &dispatch_rule("daddr", &ingress_jumps);
     let _ = writeln!(
         rules,
-        " chain judge {{\n  ct state established,related accept\n  ip daddr {node} accept\n{} \
-         }}\n chain forward {{\n  type filter hook forward priority 0\n  jump judge\n }}\n chain \
-         input {{\n  type filter hook input priority 0\n  jump judge\n }}\n}}",
-        judged.concat()
+        " chain judge {{\n  \
+           ct state established,related accept\n  \
+           ip daddr {node} accept\n\
+           {dispatch} \
+         }}\n \
+         chain forward {{\n  \
+           type filter hook forward priority 0\n  \
+           jump judge\n \
+         }}\n \
+         chain input {{\n  \
+           type filter hook input priority 0\n  \
+           jump judge\n \
+         }}\n\
+         }}"
     );
     rules
 }
 
-fn of(peers: &Peers, end: &str) -> String {
+/// Writes the chain `p<number>`, which returns for an allowed connection and drops any other.
+fn write_pod_chain(rules: &mut String, number: usize, isolation: &Isolation) {
+    let peer_field = match isolation.direction {
+        Direction::Ingress => "saddr",
+        Direction::Egress => "daddr",
+    };
+
+    let _ = writeln!(rules, " chain p{number} {{\n  ip {peer_field} {} return", isolation.pod);
+    for allowed in &isolation.allowed {
+        let peers = peers_condition(&allowed.peers, peer_field);
+        let ports = ports_condition(allowed.ports);
+        let _ = writeln!(rules, "  {peers}{ports}return");
+    }
+    let _ = writeln!(rules, "  drop\n }}");
+}
+
+/// Returns the rule that jumps to a pod's chain by the address in `field`, if there are any jumps.
+fn dispatch_rule(field: &str, jumps: &[String]) -> String {
+    if jumps.is_empty() {
+        return String::new();
+    }
+    format!("  ip {field} vmap {{ {} }}\n", jumps.join(", "))
+}
+
+/// Returns the condition that the address in `field` is one of `peers`.
+fn peers_condition(peers: &Peers, field: &str) -> String {
     match peers {
         Peers::All => String::new(),
         Peers::Pods(addresses) => {
             let addresses: Vec<String> = addresses.iter().map(ToString::to_string).collect();
-            format!("ip {end} {{ {} }} ", addresses.join(", "))
+            format!("ip {field} {{ {} }} ", addresses.join(", "))
         }
         Peers::Block(block, except) => {
             let except: String =
-                except.iter().map(|block| format!("ip {end} != {block} ")).collect();
-            format!("ip {end} {block} {except}")
+                except.iter().map(|block| format!("ip {field} != {block} ")).collect();
+            format!("ip {field} {block} {except}")
         }
     }
 }
 
-fn at(ports: Option<Ports>) -> String {
-    ports.map_or_else(String::new, |Ports { protocol, range: (first, last) }| {
-        format!("{protocol} dport {first}-{last} ")
-    })
+fn ports_condition(ports: Option<Ports>) -> String {
+    match ports {
+        Some(Ports { protocol, range: (first, last) }) => {
+            format!("{protocol} dport {first}-{last} ")
+        }
+        None => String::new(),
+    }
 }
 
-/// Every kind of rule that there may be.
+/// Returns isolations that need every kind of rule, to test whether this machine supports them.
 pub(super) fn example() -> Vec<Isolation> {
-    let (pod, other) = (Ipv4Addr::new(10, 244, 0, 2), Ipv4Addr::new(10, 244, 0, 3));
-    let block = Peers::Block(Block(Ipv4Addr::new(10, 0, 0, 0), 8), vec![Block(other, 32)]);
-    let ports = |protocol, first, last| Some(Ports { protocol, range: (first, last) });
-    let allowed = [
-        (Peers::All, ports("udp", 53, 53)),
-        (Peers::Pods([other].into()), ports("tcp", 6379, 6380)),
-        (block, None),
-    ];
-    let allowed: BTreeSet<Allowed> = allowed.map(|(peers, ports)| Allowed { peers, ports }).into();
-    [Direction::Ingress, Direction::Egress]
-        .map(|direction| Isolation { pod, direction, allowed: allowed.clone() })
-        .into()
+    let pod = Ipv4Addr::new(10, 244, 0, 2);
+    let other_pod = Ipv4Addr::new(10, 244, 0, 3);
+    let private_range = Block(Ipv4Addr::new(10, 0, 0, 0), 8);
+    let dns = Ports { protocol: "udp", range: (53, 53) };
+    let redis = Ports { protocol: "tcp", range: (6379, 6380) };
+
+    let allowed = BTreeSet::from([
+        Allowed { peers: Peers::All, ports: Some(dns) },
+        Allowed { peers: Peers::Pods([other_pod].into()), ports: Some(redis) },
+        Allowed { peers: Peers::Block(private_range, vec![Block(other_pod, 32)]), ports: None },
+    ]);
+    vec![
+        Isolation { pod, direction: Direction::Ingress, allowed: allowed.clone() },
+        Isolation { pod, direction: Direction::Egress, allowed },
+    ]
 }
 
 #[cfg(test)]

@@ -1,76 +1,97 @@
-//! Starts the tracer of `syncs` and follows what it reports.
+//! The node's side of a simulated power loss.
+//!
+//! It starts the tracer process (see `syncs`), which discards a volume's unsynced data once the
+//! traced processes have ended, and turns the tracer's reports into the state of a [`Disk`].
 
 use super::syncs::{Report, SYNCS};
 use crate::targets::Disk;
 use std::{io, path::Path, process::Stdio, time::Instant};
 use tokio::{
-    io::{AsyncBufReadExt as _, BufReader},
-    process::Command,
+    io::{AsyncBufReadExt as _, BufReader, Lines},
+    process::{Child, ChildStdout, Command},
     sync::watch,
 };
 
-fn tracer() -> Command {
+fn tracer_command() -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.arg(SYNCS).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
     command
 }
 
-/// Why processes cannot be traced here, if they cannot.
+/// Returns the reason why processes cannot be traced on this machine, or `None` if they can.
 pub(in crate::targets::local) async fn obstacle() -> io::Result<Option<String>> {
-    Ok(match serde_json::from_slice(&tracer().output().await?.stdout)? {
-        Report::Failed(why) => Some(format!(
-            "ptrace is refused ({why}); allow it in kernel.yama.ptrace_scope or the seccomp \
-             profile"
-        )),
-        _ => None,
-    })
+    let output = tracer_command().output().await?;
+    let report: Report = serde_json::from_slice(&output.stdout)?;
+    let Report::Failed(reason) = report else { return Ok(None) };
+    Ok(Some(format!(
+        "ptrace is refused ({reason}); allow it in kernel.yama.ptrace_scope or the seccomp profile"
+    )))
 }
 
-/// Returns once the processes are traced. Dropping the receiver ends the tracing, and then nothing
-/// is dropped.
+/// Starts tracing the syncs of the processes `pids` on `volume`, and returns once they are traced.
+///
+/// Dropping the receiver ends the tracing, and then no data is discarded.
 pub(in crate::targets::local) async fn watch(
     volume: &Path,
     pids: &[i32],
 ) -> io::Result<watch::Receiver<Disk>> {
-    let mut child = tracer().arg(volume).args(pids.iter().map(i32::to_string)).spawn()?;
-    let mut lines = BufReader::new(
-        child.stdout.take().ok_or_else(|| io::Error::other("the tracer has no output"))?,
-    )
-    .lines();
-    let parse = |line: io::Result<Option<String>>| {
-        line.ok()
-            .flatten()
-            .and_then(|line| serde_json::from_str(&line).ok())
-            .unwrap_or_else(|| Report::Failed("the tracer ended".into()))
-    };
-    if let Report::Failed(why) = parse(lines.next_line().await) {
-        return Err(io::Error::other(why));
+    let mut tracer = tracer_command().arg(volume).args(pids.iter().map(i32::to_string)).spawn()?;
+    let stdout =
+        tracer.stdout.take().ok_or_else(|| io::Error::other("the tracer has no output"))?;
+    let mut lines = BufReader::new(stdout).lines();
+
+    if let Report::Failed(reason) = parse_report(lines.next_line().await) {
+        return Err(io::Error::other(reason));
     }
+
     let (sender, receiver) = watch::channel(Disk::default());
-    tokio::spawn(async move {
-        let (mut input, hold) = (child.stdin.take(), sender.borrow().hold.clone());
-        let _killed_when_dropped = child;
-        while sender.borrow().dropped.is_none() {
-            tokio::select! {
-                line = lines.next_line() => sender.send_modify(|disk| record(disk, parse(line))),
-                () = hold.notified() => drop(input.take()),
-                () = sender.closed() => return,
-            }
-        }
-    });
+    tokio::spawn(follow_tracer(tracer, lines, sender));
     Ok(receiver)
 }
 
-fn record(disk: &mut Disk, report: Report) {
+/// Applies the tracer's reports to the disk until the last report, or until no receiver is left.
+/// The tracer is killed when this function returns.
+async fn follow_tracer(
+    mut tracer: Child,
+    mut lines: Lines<BufReader<ChildStdout>>,
+    sender: watch::Sender<Disk>,
+) {
+    let mut stdin = tracer.stdin.take();
+    let hold = sender.borrow().hold.clone();
+    let _killed_when_dropped = tracer;
+
+    while sender.borrow().dropped.is_none() {
+        tokio::select! {
+            line = lines.next_line() => {
+                sender.send_modify(|disk| apply_report(disk, parse_report(line)));
+            }
+            // Once its standard input is closed, the tracer holds every further sync.
+            () = hold.notified() => drop(stdin.take()),
+            () = sender.closed() => return,
+        }
+    }
+}
+
+/// Parses a line of the tracer's output. A missing or invalid line counts as a failure.
+fn parse_report(line: io::Result<Option<String>>) -> Report {
+    let report = line.ok().flatten().and_then(|line| serde_json::from_str(&line).ok());
+    report.unwrap_or_else(|| Report::Failed("the tracer ended".into()))
+}
+
+fn apply_report(disk: &mut Disk, report: Report) {
     if let Some(began) = disk.syncing_since.take() {
         disk.slowest_sync = disk.slowest_sync.max(began.elapsed());
     }
+
     match report {
         Report::Attached => {}
         Report::SyncBegan => disk.syncing_since = Some(Instant::now()),
         Report::SyncEnded => disk.has_synced = true,
-        Report::SyncHeld => (disk.syncing_since, disk.is_held) = (Some(Instant::now()), true),
+        Report::SyncHeld => {
+            disk.syncing_since = Some(Instant::now());
+            disk.is_held = true;
+        }
         Report::Dropped(bytes) => disk.dropped = Some(Ok(bytes)),
-        Report::Failed(why) => disk.dropped = Some(Err(why)),
+        Report::Failed(reason) => disk.dropped = Some(Err(reason)),
     }
 }

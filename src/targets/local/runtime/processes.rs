@@ -1,5 +1,7 @@
-//! The processes of a container as the node's `/proc` shows them: who they are, stopping and ending
-//! them.
+//! Lists the processes of a container from the node's `/proc`, and freezes, thaws or kills them.
+//!
+//! A container is identified by its PID namespace. The process states are those of `proc(5)`: `T`
+//! is stopped, `t` stopped by a tracer, `D` in uninterruptible sleep, `Z` a zombie and `X` dead.
 
 use crate::base::wait::{Look, TimedOut, Until};
 use nix::{
@@ -13,20 +15,26 @@ use std::{
     time::Duration,
 };
 
-/// Stopping is seen within a fraction of a millisecond; more is a machine that does not come to
-/// anything.
-const LIMIT: Duration = Duration::from_secs(10);
+/// How long processes may take to obey a signal. They usually need less than a millisecond, so only
+/// an overloaded machine reaches this.
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// After more SIGSTOPs than this, a process in uninterruptible sleep counts as stopped. It waits in
+/// the kernel for a stopped process (a child before its exec), and will stop before it runs another
+/// instruction of its own.
+const MAX_STOP_ATTEMPTS: usize = 20;
 
 /// One process, as the node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProcessInfo {
     /// Its PID in the node.
     pub pid: i32,
-    /// Its parent's.
+    /// The PID of its parent.
     pub parent: i32,
-    /// Its session.
+    /// The ID of its session.
     pub session: i32,
-    /// `R`, `S`, `D`, `T`, `Z` …
+    /// Its state, such as `R`, `S`, `D`, `T` or `Z`.
     pub state: char,
     /// When it was started, in clock ticks since boot.
     pub start_ticks: u64,
@@ -34,16 +42,31 @@ pub struct ProcessInfo {
     pub name: String,
 }
 
-/// Reads one process; `None` if it is gone.
-pub(super) fn process(pid: i32) -> Option<ProcessInfo> {
-    parse(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+/// Why processes could not be stopped, continued or killed.
+#[derive(Debug, thiserror::Error)]
+pub enum FreezeError {
+    /// The processes did not obey the signal in time.
+    #[error(transparent)]
+    TimedOut(#[from] TimedOut),
+    /// A signal could not be sent.
+    #[error("sending a signal: {0}")]
+    Signal(#[from] io::Error),
+    /// The container has ended.
+    #[error("the container is not running")]
+    NotRunning,
 }
 
-fn parse(stat: &str) -> Option<ProcessInfo> {
-    // The name stands in parentheses and may hold anything.
-    let (head, rest) = stat.rsplit_once(')')?;
+/// Reads one process; `None` if it is gone.
+pub(super) fn process(pid: i32) -> Option<ProcessInfo> {
+    parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
+}
+
+/// Parses the `stat` file of a process or thread: `PID (NAME) STATE PARENT …`.
+fn parse_stat(stat: &str) -> Option<ProcessInfo> {
+    // The name may contain anything, even parentheses.
+    let (head, after_name) = stat.rsplit_once(')')?;
     let (pid, name) = head.split_once('(')?;
-    let fields: Vec<_> = rest.split_whitespace().collect();
+    let fields: Vec<_> = after_name.split_whitespace().collect();
     Some(ProcessInfo {
         pid: pid.trim().parse().ok()?,
         name: name.to_owned(),
@@ -54,12 +77,12 @@ fn parse(stat: &str) -> Option<ProcessInfo> {
     })
 }
 
-/// The PID namespace of a process.
+/// Returns the name of a process's PID namespace, such as `pid:[4026531836]`.
 pub(super) fn pid_namespace(pid: i32) -> io::Result<String> {
     fs::read_link(format!("/proc/{pid}/ns/pid")).map(|link| link.to_string_lossy().into_owned())
 }
 
-/// All processes of a PID namespace, those that have ended but are not reaped apart.
+/// Returns the processes of a PID namespace, except those that have ended but are not reaped yet.
 pub(super) fn of_namespace(namespace: &str) -> Vec<ProcessInfo> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     entries
@@ -71,41 +94,7 @@ pub(super) fn of_namespace(namespace: &str) -> Vec<ProcessInfo> {
         .collect()
 }
 
-/// How often a process is asked to stop before one that sleeps in the kernel counts as stopped: it
-/// waits there for a stopped process (a child before its exec), and stops before it runs another
-/// instruction of its own.
-const MAX_TRIES: usize = 20;
-
-/// Sends SIGSTOP to those that still run, and gives them; `asked` counts for each how often that
-/// was.
-fn stop(these: Vec<ProcessInfo>, asked: &mut BTreeMap<i32, usize>) -> io::Result<Vec<ProcessInfo>> {
-    let mut running = Vec::new();
-    for process in these {
-        let times = asked.entry(process.pid).or_default();
-        if !is_stopped(process.pid, *times > MAX_TRIES) {
-            *times += 1;
-            send(process.pid, Signal::SIGSTOP)?;
-            running.push(process);
-        }
-    }
-    Ok(running)
-}
-
-/// Every thread is stopped or has ended, or, if that will do, sleeps in the kernel.
-fn is_stopped(pid: i32, asleep: bool) -> bool {
-    let Ok(threads) = fs::read_dir(Path::new("/proc").join(pid.to_string()).join("task")) else {
-        return true;
-    };
-    threads
-        .filter_map(Result::ok)
-        .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
-        .filter_map(|stat| parse(&stat))
-        .all(|thread| {
-            matches!(thread.state, 'T' | 't' | 'Z' | 'X') || asleep && thread.state == 'D'
-        })
-}
-
-/// Sends a signal; a process that is gone is no error.
+/// Sends a signal. A process that is gone is not an error.
 pub(super) fn send(pid: i32, signal: Signal) -> io::Result<()> {
     match kill(Pid::from_raw(pid), signal) {
         Err(nix::errno::Errno::ESRCH) | Ok(()) => Ok(()),
@@ -113,97 +102,126 @@ pub(super) fn send(pid: i32, signal: Signal) -> io::Result<()> {
     }
 }
 
-/// Stops everything in the namespace and waits until each thread is seen stopped.
+/// Stops all processes of the namespace, and waits until each of their threads has stopped.
 pub(super) async fn freeze(namespace: &str) -> Result<(), FreezeError> {
-    let mut asked = BTreeMap::new();
-    looking("every process to be stopped", || stop(of_namespace(namespace), &mut asked)).await
-}
-
-/// Lets everything in the namespace run on and waits until each is seen running.
-pub(super) async fn thaw(namespace: &str) -> Result<(), FreezeError> {
-    looking("every process to run on", || {
-        let stopped: Vec<_> =
-            of_namespace(namespace).into_iter().filter(|process| process.state == 'T').collect();
-        for process in &stopped {
-            send(process.pid, Signal::SIGCONT)?;
-        }
-        Ok(stopped)
+    let mut attempts = BTreeMap::new();
+    repeat_until_none_left("every process to be stopped", || {
+        stop_running(of_namespace(namespace), &mut attempts)
     })
     .await
 }
 
-/// Ends a process of the namespace with everything that it has started, there and in its session.
-/// They are stopped first: what is stopped starts nothing new that would be missed.
-pub(super) async fn kill_tree(namespace: &str, first: i32) -> Result<(), FreezeError> {
-    let (mut tree, mut asked) = (BTreeSet::from([first]), BTreeMap::new());
-    looking("the command to be stopped", || {
-        let all = of_namespace(namespace);
-        loop {
-            let known = tree.len();
-            tree.extend(
-                all.iter()
-                    .filter(|process| process.session == first || tree.contains(&process.parent))
-                    .map(|process| process.pid)
-                    .collect::<Vec<_>>(),
-            );
-            if tree.len() == known {
-                break;
-            }
-        }
-        stop(all.into_iter().filter(|process| tree.contains(&process.pid)).collect(), &mut asked)
+/// Continues all processes of the namespace, and waits until none is stopped any more.
+pub(super) async fn thaw(namespace: &str) -> Result<(), FreezeError> {
+    repeat_until_none_left("every process to run on", || {
+        signal_matching(namespace, Signal::SIGCONT, |process| process.state == 'T')
+    })
+    .await
+}
+
+/// Kills the process `root`, its descendants and the members of its session.
+///
+/// They are stopped first, so that none can start a new process that would be missed.
+pub(super) async fn kill_tree(namespace: &str, root: i32) -> Result<(), FreezeError> {
+    let mut tree = BTreeSet::from([root]);
+    let mut attempts = BTreeMap::new();
+    repeat_until_none_left("the command to be stopped", || {
+        let mut processes = of_namespace(namespace);
+        grow_tree(&mut tree, root, &processes);
+        processes.retain(|process| tree.contains(&process.pid));
+        stop_running(processes, &mut attempts)
     })
     .await?;
-    looking("the command to be ended", || {
-        let left: Vec<_> = of_namespace(namespace)
-            .into_iter()
-            .filter(|process| tree.contains(&process.pid))
-            .collect();
-        for process in &left {
-            send(process.pid, Signal::SIGKILL)?;
-        }
-        Ok(left)
+
+    repeat_until_none_left("the command to be ended", || {
+        signal_matching(namespace, Signal::SIGKILL, |process| tree.contains(&process.pid))
     })
     .await
 }
 
-/// Why processes could not be stopped, continued or ended.
-#[derive(Debug, thiserror::Error)]
-pub enum FreezeError {
-    /// They did not do so in time.
-    #[error(transparent)]
-    TimedOut(#[from] TimedOut),
-    /// A signal could not be sent.
-    #[error("sending a signal: {0}")]
-    Signal(#[from] io::Error),
-    /// The container has ended.
-    #[error("the container is not running")]
-    NotRunning,
+/// Adds the members of `session` to `tree`, and all descendants of the processes in `tree`.
+fn grow_tree(tree: &mut BTreeSet<i32>, session: i32, processes: &[ProcessInfo]) {
+    loop {
+        let size_before = tree.len();
+        for process in processes {
+            if process.session == session || tree.contains(&process.parent) {
+                tree.insert(process.pid);
+            }
+        }
+        if tree.len() == size_before {
+            return;
+        }
+    }
 }
 
-async fn looking(
-    what: &str,
-    mut left: impl FnMut() -> io::Result<Vec<ProcessInfo>>,
-) -> Result<(), FreezeError> {
-    Until::within(LIMIT)
-        .every(Duration::from_millis(1))
-        .met(what, || {
-            let looked = left();
-            async move {
-                let left = looked?;
-                Ok(if left.is_empty() {
-                    Look::Ready(())
-                } else {
-                    let seen: Vec<_> = left
-                        .iter()
-                        .map(|process| {
-                            format!("{} {} {}", process.pid, process.name, process.state)
-                        })
-                        .collect();
-                    Look::NotYet(seen.join(", "))
-                })
-            }
+/// Sends `signal` to the processes of the namespace that match, and returns them.
+fn signal_matching(
+    namespace: &str,
+    signal: Signal,
+    is_match: impl Fn(&ProcessInfo) -> bool,
+) -> io::Result<Vec<ProcessInfo>> {
+    let matching: Vec<_> = of_namespace(namespace).into_iter().filter(is_match).collect();
+    for process in &matching {
+        send(process.pid, signal)?;
+    }
+    Ok(matching)
+}
+
+/// Sends SIGSTOP to the processes that are still running, and returns them. `attempts` counts the
+/// signals by PID.
+fn stop_running(
+    processes: Vec<ProcessInfo>,
+    attempts: &mut BTreeMap<i32, usize>,
+) -> io::Result<Vec<ProcessInfo>> {
+    let mut running = Vec::new();
+    for process in processes {
+        let signals_sent = attempts.entry(process.pid).or_default();
+        let sleep_counts_as_stopped = *signals_sent > MAX_STOP_ATTEMPTS;
+        if !is_stopped(process.pid, sleep_counts_as_stopped) {
+            *signals_sent += 1;
+            send(process.pid, Signal::SIGSTOP)?;
+            running.push(process);
+        }
+    }
+    Ok(running)
+}
+
+/// Whether every thread of the process has stopped or ended.
+fn is_stopped(pid: i32, sleep_counts_as_stopped: bool) -> bool {
+    let Ok(threads) = fs::read_dir(Path::new("/proc").join(pid.to_string()).join("task")) else {
+        return true;
+    };
+    threads
+        .filter_map(Result::ok)
+        .filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok())
+        .filter_map(|stat| parse_stat(&stat))
+        .all(|thread| match thread.state {
+            'T' | 't' | 'Z' | 'X' => true,
+            'D' => sleep_counts_as_stopped,
+            _ => false,
         })
-        .await
+}
+
+/// Calls `signal_remaining` until it returns no process. `goal` describes the wait in a timeout.
+async fn repeat_until_none_left(
+    goal: &str,
+    mut signal_remaining: impl FnMut() -> io::Result<Vec<ProcessInfo>>,
+) -> Result<(), FreezeError> {
+    let observe = || std::future::ready(ready_if_empty(signal_remaining()));
+    Until::within(SIGNAL_TIMEOUT).every(POLL_INTERVAL).met(goal, observe).await
+}
+
+fn ready_if_empty(remaining: io::Result<Vec<ProcessInfo>>) -> Result<Look<()>, FreezeError> {
+    let remaining = remaining?;
+    if remaining.is_empty() {
+        return Ok(Look::Ready(()));
+    }
+
+    let descriptions: Vec<_> = remaining
+        .iter()
+        .map(|process| format!("{} {} {}", process.pid, process.name, process.state))
+        .collect();
+    Ok(Look::NotYet(descriptions.join(", ")))
 }
 
 #[cfg(test)]
@@ -213,7 +231,7 @@ mod tests {
     #[test]
     fn a_name_may_look_like_the_rest_of_the_line() -> Result<(), &'static str> {
         let stat = "42 (a) S 9 (b) T 1 42 7 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 12345 9 9";
-        let process = parse(stat).ok_or("it can be read")?;
+        let process = parse_stat(stat).ok_or("it can be read")?;
         assert_eq!(
             (process.pid, process.parent, process.session, process.state, process.start_ticks),
             (42, 1, 7, 'T', 12345)

@@ -1,8 +1,9 @@
-//! The cluster's resolver: answers from [`Names`] by UDP and TCP, and asks nobody else.
+//! The cluster's DNS server. It answers from [`Names`] over UDP and TCP, and never forwards a
+//! query.
 
 use super::{Names, namespace::Namespaces};
 use simple_dns::{
-    CLASS, Name, Packet, PacketFlag, QTYPE, RCODE, ResourceRecord, TYPE,
+    CLASS, Name, Packet, PacketFlag, QTYPE, Question, RCODE, ResourceRecord, TYPE,
     rdata::{A, CNAME, PTR, RData, SRV},
 };
 use std::{
@@ -14,96 +15,112 @@ use std::{
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream, UdpSocket},
-    runtime::{Builder, Runtime},
+    runtime::{Builder, Handle, Runtime},
     task::JoinSet,
 };
 
-/// As in a cluster; nobody here caches longer.
+/// The same as in a real cluster. No client here caches longer.
 const TTL_SECONDS: u32 = 5;
-/// What a UDP answer may have without EDNS.
+/// The largest UDP reply without EDNS, in bytes.
 const UDP_LIMIT: usize = 512;
-/// Aliases of aliases.
+/// The largest UDP query that is read, in bytes.
+const UDP_QUERY_LIMIT: usize = 4096;
+/// The longest chain of CNAME records that is followed.
 const ALIAS_LIMIT: usize = 8;
-/// A TCP client that says nothing.
-const IDLE: Duration = Duration::from_secs(10);
+/// How long a TCP client may stay silent before its connection is closed.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-type Shared = Arc<RwLock<Arc<Names>>>;
+/// The current records, which are replaced as a whole.
+type SharedNames = Arc<RwLock<Arc<Names>>>;
 
-/// One thread for the resolvers of all clusters, and for nothing else. Redis and Sentinels stand
-/// still while they look a name up, and a Sentinel that stalled for two seconds takes part in
-/// nothing for thirty; the threads that everything else shares may be busy as long.
-static THREAD: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
+/// A runtime with one thread that serves the resolvers of all clusters, and nothing else.
+///
+/// Redis and Sentinel block while they look a name up, and a Sentinel that has stalled for two
+/// seconds takes part in nothing for thirty. The threads that all other tasks share may be busy for
+/// that long.
+static RESOLVER_RUNTIME: LazyLock<io::Result<Runtime>> = LazyLock::new(|| {
     Builder::new_multi_thread().worker_threads(1).thread_name("resolver").enable_all().build()
 });
 
-/// Serves until the returned set is dropped.
+/// Serves `names` at `address` in the hub, until the returned tasks are dropped.
 pub(super) async fn start(
     hub: &Namespaces,
-    at: SocketAddr,
-    names: &Shared,
+    address: SocketAddr,
+    names: &SharedNames,
 ) -> io::Result<JoinSet<()>> {
-    let thread =
-        THREAD.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))?.handle();
-    let (udp, tcp) = hub
-        .inside(move || {
-            let udp = std::net::UdpSocket::bind(at)?;
-            udp.set_nonblocking(true)?;
-            let tcp = std::net::TcpListener::bind(at)?;
-            tcp.set_nonblocking(true)?;
-            // A socket belongs to the runtime in which it is made.
-            let _runtime = thread.enter();
-            Ok((UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?))
-        })
-        .await?;
+    let runtime = match RESOLVER_RUNTIME.as_ref() {
+        Ok(runtime) => runtime.handle(),
+        Err(error) => return Err(io::Error::new(error.kind(), error.to_string())),
+    };
+    let (udp, tcp) = hub.inside(move || bind_sockets(address, runtime)).await?;
+
     let mut tasks = JoinSet::new();
-    tasks.spawn_on(serve_udp(udp, Arc::clone(names)), thread);
-    tasks.spawn_on(serve_tcp(tcp, Arc::clone(names)), thread);
+    tasks.spawn_on(serve_udp(udp, Arc::clone(names)), runtime);
+    tasks.spawn_on(serve_tcp(tcp, Arc::clone(names)), runtime);
     Ok(tasks)
 }
 
-fn current(names: &Shared) -> Arc<Names> {
+fn bind_sockets(address: SocketAddr, runtime: &Handle) -> io::Result<(UdpSocket, TcpListener)> {
+    let udp = std::net::UdpSocket::bind(address)?;
+    udp.set_nonblocking(true)?;
+    let tcp = std::net::TcpListener::bind(address)?;
+    tcp.set_nonblocking(true)?;
+
+    // A Tokio socket belongs to the runtime in which it is created.
+    let _runtime = runtime.enter();
+    Ok((UdpSocket::from_std(udp)?, TcpListener::from_std(tcp)?))
+}
+
+fn snapshot(names: &SharedNames) -> Arc<Names> {
     Arc::clone(&names.read().unwrap_or_else(PoisonError::into_inner))
 }
 
-async fn serve_udp(socket: UdpSocket, names: Shared) {
-    let mut buffer = vec![0; 4096];
-    let mut turn = 0;
+async fn serve_udp(socket: UdpSocket, names: SharedNames) {
+    let mut buffer = vec![0; UDP_QUERY_LIMIT];
+    let mut rotation = 0;
     loop {
-        // An error is about an earlier answer that nobody took (a pod that is gone); the next
-        // question is not affected.
+        // An error concerns an earlier reply that could not be delivered, because its pod is gone.
+        // The next query is not affected.
         let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
-        turn += 1;
-        if let Some(reply) = answer(&buffer[..length], &current(&names), turn, true)
-            && let Err(error) = socket.send_to(&reply, from).await
-        {
+        rotation += 1;
+
+        let query = &buffer[..length];
+        let Some(reply) = answer(query, &snapshot(&names), rotation, true) else { continue };
+        if let Err(error) = socket.send_to(&reply, from).await {
             tracing::debug!(%error, %from, "an answer of the resolver was not taken");
         }
     }
 }
 
-async fn serve_tcp(listener: TcpListener, names: Shared) {
+async fn serve_tcp(listener: TcpListener, names: SharedNames) {
     let mut clients = JoinSet::new();
     loop {
         tokio::select! {
-            accepted = listener.accept() => if let Ok((stream, _)) = accepted {
-                clients.spawn(serve_client(stream, Arc::clone(&names)));
-            },
+            accepted = listener.accept() => {
+                if let Ok((stream, _)) = accepted {
+                    clients.spawn(serve_tcp_client(stream, Arc::clone(&names)));
+                }
+            }
+            // Reap the tasks of clients that have left.
             Some(_) = clients.join_next() => {}
         }
     }
 }
 
-async fn serve_client(mut stream: TcpStream, names: Shared) {
-    let mut turn = 0;
-    while let Ok(Ok(length)) = tokio::time::timeout(IDLE, stream.read_u16()).await {
-        let mut question = vec![0; usize::from(length)];
-        if stream.read_exact(&mut question).await.is_err() {
+/// Answers the queries of one connection. Over TCP, each message starts with its length.
+async fn serve_tcp_client(mut stream: TcpStream, names: SharedNames) {
+    let mut rotation = 0;
+    while let Ok(Ok(query_length)) = tokio::time::timeout(IDLE_TIMEOUT, stream.read_u16()).await {
+        let mut query = vec![0; usize::from(query_length)];
+        if stream.read_exact(&mut query).await.is_err() {
             return;
         }
-        turn += 1;
-        let Some(reply) = answer(&question, &current(&names), turn, false) else { return };
-        let Ok(length) = u16::try_from(reply.len()) else { return };
-        let mut message = length.to_be_bytes().to_vec();
+
+        rotation += 1;
+        let Some(reply) = answer(&query, &snapshot(&names), rotation, false) else { return };
+
+        let Ok(reply_length) = u16::try_from(reply.len()) else { return };
+        let mut message = reply_length.to_be_bytes().to_vec();
         message.extend(reply);
         if stream.write_all(&message).await.is_err() {
             return;
@@ -111,41 +128,34 @@ async fn serve_client(mut stream: TcpStream, names: Shared) {
     }
 }
 
-/// The reply to one message; `None` to what is no question. `turn` moves which address comes first.
-fn answer(question: &[u8], names: &Names, turn: usize, udp: bool) -> Option<Vec<u8>> {
-    let query = match Packet::parse(question) {
-        Ok(query) => query,
-        // A type that the parser does not know exists nowhere here; say so rather than let the
+/// Returns the reply to one DNS message, or `None` if the message is not a query.
+///
+/// `rotation` decides which address comes first in the reply.
+fn answer(message: &[u8], names: &Names, rotation: usize, is_udp: bool) -> Option<Vec<u8>> {
+    let Ok(query) = Packet::parse(message) else {
+        // We have no records of a type that the parser does not know. Say so rather than let the
         // client wait.
-        Err(_) => return not_understood(question),
+        return not_implemented_reply(message);
     };
     if query.has_flags(PacketFlag::RESPONSE) {
         return None;
     }
-    let limit =
-        query.opt().map_or(UDP_LIMIT, |opt| usize::from(opt.udp_packet_size).max(UDP_LIMIT));
-    let asked = query.questions.first()?.clone().into_owned();
-    let recursion = query.has_flags(PacketFlag::RECURSION_DESIRED);
-    let mut reply = query.into_reply();
-    reply.answers.clear();
-    reply.name_servers.clear();
-    reply.additional_records.clear();
-    reply.questions = vec![asked.clone()];
-    reply.set_flags(PacketFlag::AUTHORITATIVE_ANSWER | PacketFlag::RECURSION_AVAILABLE);
-    if recursion {
-        reply.set_flags(PacketFlag::RECURSION_DESIRED);
-    }
-    let (records, exists) = records(
-        &asked.qname.to_string().to_ascii_lowercase(),
-        &asked.qname,
-        asked.qtype,
-        names,
-        turn,
-    );
-    reply.answers = records;
+    let udp_limit = match query.opt() {
+        Some(edns) => usize::from(edns.udp_packet_size).max(UDP_LIMIT),
+        None => UDP_LIMIT,
+    };
+    let question = query.questions.first()?.clone().into_owned();
+
+    let mut reply = empty_reply(query);
+    reply.questions = vec![question.clone()];
+    let asked_name = question.qname.to_string().to_ascii_lowercase();
+    let asked_name = asked_name.trim_end_matches('.');
+    reply.answers = find_records(asked_name, &question, names, rotation);
+    let exists = !reply.answers.is_empty() || name_exists(asked_name, names);
     *reply.rcode_mut() = if exists { RCODE::NoError } else { RCODE::NameError };
+
     let bytes = reply.build_bytes_vec_compressed().ok()?;
-    if udp && bytes.len() > limit {
+    if is_udp && bytes.len() > udp_limit {
         reply.answers.clear();
         reply.set_flags(PacketFlag::TRUNCATION);
         return reply.build_bytes_vec_compressed().ok();
@@ -153,91 +163,147 @@ fn answer(question: &[u8], names: &Names, turn: usize, udp: bool) -> Option<Vec<
     Some(bytes)
 }
 
-/// The question's header as a reply that says "not implemented".
-fn not_understood(question: &[u8]) -> Option<Vec<u8>> {
-    let header = question.get(..12)?;
-    if header[2] & 0x80 != 0 {
+/// Turns a query into an authoritative reply without any records.
+fn empty_reply(query: Packet<'_>) -> Packet<'_> {
+    let wants_recursion = query.has_flags(PacketFlag::RECURSION_DESIRED);
+
+    let mut reply = query.into_reply();
+    reply.answers.clear();
+    reply.name_servers.clear();
+    reply.additional_records.clear();
+    reply.set_flags(PacketFlag::AUTHORITATIVE_ANSWER | PacketFlag::RECURSION_AVAILABLE);
+    if wants_recursion {
+        reply.set_flags(PacketFlag::RECURSION_DESIRED);
+    }
+    reply
+}
+
+/// Builds a "not implemented" reply from the header of a message that cannot be parsed. Returns
+/// `None` if the message has no complete header or is a response itself.
+fn not_implemented_reply(message: &[u8]) -> Option<Vec<u8>> {
+    // A header has two bytes of ID, two bytes of flags, and the record counts.
+    const HEADER_BYTES: usize = 12;
+    // In the first byte of flags:
+    const RESPONSE: u8 = 0x80;
+    const OPCODE_AND_RECURSION_DESIRED: u8 = 0x79;
+    // In the second byte of flags:
+    const RECURSION_AVAILABLE: u8 = 0x80;
+    const NOT_IMPLEMENTED: u8 = 0x04;
+
+    let header = message.get(..HEADER_BYTES)?;
+    let query_flags = header[2];
+    if query_flags & RESPONSE != 0 {
         return None;
     }
+
     let mut reply = header.to_vec();
-    reply[2] = 0x80 | (header[2] & 0x79);
-    reply[3] = 0x84;
-    reply[4..12].fill(0);
+    reply[2] = RESPONSE | (query_flags & OPCODE_AND_RECURSION_DESIRED);
+    reply[3] = RECURSION_AVAILABLE | NOT_IMPLEMENTED;
+    reply[4..].fill(0);
     Some(reply)
 }
 
-fn name<'a>(text: &str) -> Option<Name<'a>> {
+/// Returns the records that answer `question`: first the chain of aliases, then the records of the
+/// name at its end.
+///
+/// `asked_name` is the question's name in lower case and without the trailing dot.
+fn find_records<'a>(
+    asked_name: &str,
+    question: &Question<'_>,
+    names: &Names,
+    rotation: usize,
+) -> Vec<ResourceRecord<'a>> {
+    let mut records = Vec::new();
+    // The current name, both as a key of `names` and as it is spelled in the reply.
+    let mut key = asked_name.to_owned();
+    let mut owner = question.qname.clone().into_owned();
+
+    for _ in 0..ALIAS_LIMIT {
+        let Some(target) = names.aliases.get(&key) else { break };
+        let Some(target_name) = parse_name(target) else { break };
+        records.push(new_record(&owner, RData::CNAME(CNAME(target_name.clone()))));
+        if question.qtype == QTYPE::TYPE(TYPE::CNAME) {
+            return records;
+        }
+        key = target.trim_end_matches('.').to_ascii_lowercase();
+        owner = target_name;
+    }
+
+    let wants = |kind: TYPE| question.qtype == QTYPE::TYPE(kind) || question.qtype == QTYPE::ANY;
+    let mut record_data = Vec::new();
+    if wants(TYPE::A) {
+        record_data.extend(address_data(&key, names, rotation));
+    }
+    if wants(TYPE::SRV) {
+        record_data.extend(service_data(&key, names));
+    }
+    if wants(TYPE::PTR) {
+        record_data.extend(pointer_data(&key, names));
+    }
+
+    records.extend(record_data.into_iter().map(|data| new_record(&owner, data)));
+    records
+}
+
+/// Returns the A records of `name`, rotated by `rotation` places.
+fn address_data<'a>(name: &str, names: &Names, rotation: usize) -> Vec<RData<'a>> {
+    let mut addresses = names.addresses.get(name).cloned().unwrap_or_default();
+    if !addresses.is_empty() {
+        let first = rotation % addresses.len();
+        addresses.rotate_left(first);
+    }
+    addresses.into_iter().map(|address| RData::A(A::from(address))).collect()
+}
+
+/// Returns the SRV records of `name`.
+fn service_data<'a>(name: &str, names: &Names) -> Vec<RData<'a>> {
+    let Some(services) = names.services.get(name) else { return Vec::new() };
+
+    let mut data = Vec::new();
+    for (port, target) in services {
+        if let Some(target) = parse_name(target) {
+            data.push(RData::SRV(SRV { priority: 0, weight: 100, port: *port, target }));
+        }
+    }
+    data
+}
+
+/// Returns the PTR records of a reverse name: one for each name that has the address.
+fn pointer_data<'a>(reverse_name: &str, names: &Names) -> Vec<RData<'a>> {
+    let Some(address) = parse_reverse_name(reverse_name) else { return Vec::new() };
+    names
+        .addresses
+        .iter()
+        .filter(|(_, addresses)| addresses.contains(&address))
+        .filter_map(|(name, _)| parse_name(name))
+        .map(|name| RData::PTR(PTR(name)))
+        .collect()
+}
+
+fn parse_name<'a>(text: &str) -> Option<Name<'a>> {
     Name::new(text).ok().map(Name::into_owned)
 }
 
-fn record<'a>(of: &Name<'_>, data: RData<'a>) -> ResourceRecord<'a> {
-    ResourceRecord::new(of.clone().into_owned(), CLASS::IN, TTL_SECONDS, data)
+fn new_record<'a>(owner: &Name<'_>, data: RData<'a>) -> ResourceRecord<'a> {
+    ResourceRecord::new(owner.clone().into_owned(), CLASS::IN, TTL_SECONDS, data)
 }
 
-/// What there is, and whether the name exists at all: a name with other records, or above one with
-/// records, is empty, not unknown.
-fn records<'a>(
-    asked: &str,
-    written: &Name<'_>,
-    kind: QTYPE,
-    names: &Names,
-    turn: usize,
-) -> (Vec<ResourceRecord<'a>>, bool) {
-    let wants = |kind_of: TYPE| kind == QTYPE::TYPE(kind_of) || kind == QTYPE::ANY;
-    let mut found = Vec::new();
-    let mut current = asked.trim_end_matches('.').to_owned();
-    let mut owner = written.clone().into_owned();
-    for _ in 0..ALIAS_LIMIT {
-        let Some(target) = names.aliases.get(&current) else { break };
-        let Some(target_name) = name(target) else { break };
-        found.push(record(&owner, RData::CNAME(CNAME(target_name.clone()))));
-        if kind == QTYPE::TYPE(TYPE::CNAME) {
-            return (found, true);
-        }
-        current = target.trim_end_matches('.').to_ascii_lowercase();
-        owner = target_name;
+/// Whether `name`, or a name below it, has records of any type. Such a name gets an empty reply
+/// instead of NXDOMAIN.
+fn name_exists(name: &str, names: &Names) -> bool {
+    let suffix = format!(".{name}");
+    let mut known_names =
+        names.addresses.keys().chain(names.services.keys()).chain(names.aliases.keys());
+    if known_names.any(|known| known == name || known.ends_with(&suffix)) {
+        return true;
     }
-    if wants(TYPE::A)
-        && let Some(addresses) =
-            names.addresses.get(&current).filter(|addresses| !addresses.is_empty())
-    {
-        let first = turn % addresses.len();
-        let (after, before) = addresses.split_at(first);
-        found.extend(
-            before.iter().chain(after).map(|address| record(&owner, RData::A(A::from(*address)))),
-        );
-    }
-    if wants(TYPE::SRV)
-        && let Some(services) = names.services.get(&current)
-    {
-        found.extend(services.iter().filter_map(|(port, target)| {
-            let target = name(target)?;
-            Some(record(&owner, RData::SRV(SRV { priority: 0, weight: 100, port: *port, target })))
-        }));
-    }
-    if wants(TYPE::PTR)
-        && let Some(address) = reverse(&current)
-    {
-        let of = names.addresses.iter().filter(|(_, addresses)| addresses.contains(&address));
-        found.extend(of.filter_map(|(of, _)| Some(record(&owner, RData::PTR(PTR(name(of)?))))));
-    }
-    let exists = !found.is_empty() || exists(asked.trim_end_matches('.'), names);
-    (found, exists)
+
+    let Some(address) = parse_reverse_name(name) else { return false };
+    names.addresses.values().any(|addresses| addresses.contains(&address))
 }
 
-fn exists(asked: &str, names: &Names) -> bool {
-    let below = format!(".{asked}");
-    let known = |known: &String| known == asked || known.ends_with(&below);
-    names.addresses.keys().any(known)
-        || names.services.keys().any(known)
-        || names.aliases.keys().any(known)
-        || reverse(asked).is_some_and(|address| {
-            names.addresses.values().flatten().any(|known| *known == address)
-        })
-}
-
-/// The address that a name under `in-addr.arpa` stands for.
-fn reverse(name: &str) -> Option<Ipv4Addr> {
+/// Returns the address that a name under `in-addr.arpa` stands for.
+fn parse_reverse_name(name: &str) -> Option<Ipv4Addr> {
     let mut octets: Vec<u8> = name
         .strip_suffix(".in-addr.arpa")?
         .split('.')

@@ -1,8 +1,9 @@
-//! A container's root on disk: the directories and files of an image, and the list of what is
-//! mounted into it.
+//! Lays out a container's root file system on disk, and lists the mounts that complete it.
 //!
-//! Programs and libraries are this machine's, read-only; everything that the image brings or the
-//! container writes lies in a tree of its own in the run directory, which goes with the container.
+//! There are two kinds of root. With an unpacked image, the root is an overlay over that image.
+//! Without one, the container gets this machine's programs and libraries read-only, in a skeleton
+//! of directories. Its own files are then in a tree in the run directory, which is removed with the
+//! container. The result is a [`Plan`], which `mounts` applies.
 
 use super::{
     ContainerSpec, Mount,
@@ -18,9 +19,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// What container engines give:
+/// The capabilities that container engines grant by default:
 /// <https://docs.docker.com/engine/containers/run/#runtime-privilege-and-linux-capabilities>.
-const CAPABILITIES: [&str; 14] = [
+const DEFAULT_CAPABILITIES: [&str; 14] = [
     "AUDIT_WRITE",
     "CHOWN",
     "DAC_OVERRIDE",
@@ -36,10 +37,11 @@ const CAPABILITIES: [&str; 14] = [
     "SETUID",
     "SYS_CHROOT",
 ];
-/// Where the programs of this machine are: a directory is mounted, a symbolic link repeated.
-const MACHINE: [&str; 9] = ["usr", "bin", "sbin", "lib", "lib32", "lib64", "libx32", "nix", "gnu"];
-/// What programs need of this machine's `/etc`.
-const ETC: [&str; 9] = [
+/// The top-level directories that hold this machine's programs and libraries.
+const SYSTEM_DIRECTORIES: [&str; 9] =
+    ["usr", "bin", "sbin", "lib", "lib32", "lib64", "libx32", "nix", "gnu"];
+/// The entries of this machine's `/etc` that programs need.
+const SHARED_ETC_ENTRIES: [&str; 9] = [
     "ld.so.cache",
     "ld.so.conf",
     "ld.so.conf.d",
@@ -50,145 +52,434 @@ const ETC: [&str; 9] = [
     "localtime",
     "services",
 ];
-/// What an image shows to root alone, or has for what the container or the kernel writes; a program
-/// that lies there on this machine is neither.
-const ITS_OWN: [&str; 5] = ["root", "tmp", "dev", "proc", "run"];
-/// Below which such a program goes instead.
-const OPEN: &str = "opt";
-/// Directories too common to be shown to a container because a program lies in them.
-const TOO_COMMON: [&str; 12] =
+/// The top-level directories that an image shows only to root, or reserves for files that the
+/// container or the kernel writes. A program's directory is never mounted below these.
+const RESERVED_DIRECTORIES: [&str; 5] = ["root", "tmp", "dev", "proc", "run"];
+/// A program's directory that would be in a reserved directory is mounted below this one instead.
+const RELOCATION_DIRECTORY: &str = "opt";
+/// Neither these top-level directories nor their children are mounted just because they hold a
+/// program. They hold too much else.
+const COMMON_DIRECTORIES: [&str; 12] =
     ["etc", "home", "root", "tmp", "var", "run", "dev", "proc", "sys", "data", "mnt", "srv"];
 
-const HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
+const DEFAULT_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
 
-/// Lays out the root in `directory` and says how to enter it. Where this machine gives only a
-/// single user, everything is its own.
+/// Lays out the root in `directory`, and returns the plan for entering it.
+///
+/// `has_many_users` is `false` if the node has only one user id. That user then owns every file.
 pub(super) fn build(
     mut spec: ContainerSpec,
     directory: &Path,
-    many_users: bool,
+    has_many_users: bool,
     cgroup: Option<&Path>,
 ) -> io::Result<Plan> {
-    let cgroup = cgroup.map(Path::to_owned);
-    if let Some(lower) = spec.root.lower.take() {
-        let (root, upper) = (directory.join("root"), directory.join("upper"));
-        for path in [&root, &upper] {
-            make_directory(path, 0o755)?;
-        }
-        spec.mounts = [files(&spec, &directory.join("files"))?, spec.mounts].concat();
-        relative_to_root(&mut spec);
-        let overlay =
-            Overlay { lower, upper, directories: std::mem::take(&mut spec.root.directories) };
-        return Ok(Plan {
-            root,
-            overlay: Some(overlay),
-            binds: Vec::new(),
-            spec,
-            set_groups: many_users,
-            cgroup,
-        });
-    }
-    let tree = Tree { root: directory.join("root"), local: directory.join("local") };
-    for path in [&tree.root, &tree.local] {
-        make_directory(path, 0o755)?;
-    }
-    for (path, mode) in skeleton::DIRECTORIES {
-        make_directory(&tree.root.join(path), mode)?;
-    }
-    symlink("../run", tree.root.join("var/run"))?;
-    for name in ["bin", "sbin", "lib", "share", "etc"] {
-        make_directory(&tree.local.join(name), 0o755)?;
-    }
-    let mut binds = machine(&tree)?;
-    etc(&tree, &spec, &mut binds)?;
-    programs(&tree, &spec, &mut binds)?;
-    for (path, (mode, uid, gid)) in &spec.root.directories {
-        let to = tree.place(path)?;
-        make_directories(&to)?;
-        fs::set_permissions(&to, Permissions::from_mode(*mode))?;
-        if many_users {
-            own(&to, *uid, *gid)?;
-        }
-    }
-    for (path, (content, mode, uid, gid)) in &spec.root.files {
-        let to = tree.place(path)?;
-        write(&to, content, *mode)?;
-        if many_users {
-            own(&to, *uid, *gid)?;
-        }
-    }
-    // A volume at /etc does not hide the pod's `resolv.conf` and `hosts`.
-    if spec.mounts.iter().any(|mount| mount.target == Path::new("/etc") && !mount.read_only) {
-        let mut files = files(&spec, &directory.join("files"))?;
-        files.retain(|file| {
-            file.target.parent() == Some(Path::new("/etc"))
-                && spec.mounts.iter().all(|mount| mount.target != file.target)
-        });
-        spec.mounts.extend(files);
-    }
-    relative_to_root(&mut spec);
-    Ok(Plan { root: tree.root, overlay: None, binds, spec, set_groups: many_users, cgroup })
-}
+    let root = directory.join("root");
+    make_directory(&root, 0o755)?;
 
-fn relative_to_root(spec: &mut ContainerSpec) {
+    let mut overlay = None;
+    let mut binds = Vec::new();
+    match spec.root.lower.take() {
+        Some(image) => overlay = Some(prepare_overlay(&mut spec, image, directory)?),
+        None => {
+            let layout = RootLayout { root: root.clone(), usr_local: directory.join("local") };
+            binds = build_from_machine(&layout, &spec, has_many_users)?;
+            mount_files_over_etc_volume(&mut spec, directory)?;
+        }
+    }
+
     for mount in &mut spec.mounts {
         mount.target = below_root(&mount.target);
     }
     spec.directory = Path::new("/").join(&spec.directory);
+
+    let cgroup = cgroup.map(Path::to_owned);
+    Ok(Plan { root, overlay, binds, spec, set_groups: has_many_users, cgroup })
 }
 
-/// The files that a pod gives to an image, such as `/etc/hosts`: each is mounted over the image's
-/// own, as container engines do.
-fn files(spec: &ContainerSpec, folder: &Path) -> io::Result<Vec<Mount>> {
-    spec.root
-        .files
-        .iter()
-        .enumerate()
-        .map(|(number, (path, (content, mode, ..)))| {
-            let source = folder.join(number.to_string());
-            write(&source, content, *mode)?;
-            Ok(Mount { source, target: path.clone(), read_only: false })
-        })
-        .collect()
+/// Prepares the layers over an unpacked image, and adds mounts for the pod's files to `spec`.
+fn prepare_overlay(
+    spec: &mut ContainerSpec,
+    image: PathBuf,
+    directory: &Path,
+) -> io::Result<Overlay> {
+    let upper = directory.join("upper");
+    make_directory(&upper, 0o755)?;
+
+    let mut mounts = write_pod_files(spec, &directory.join("files"))?;
+    mounts.append(&mut spec.mounts);
+    spec.mounts = mounts;
+
+    let directories = std::mem::take(&mut spec.root.directories);
+    Ok(Overlay { lower: image, upper, directories })
 }
 
-/// Where things of the container lie on disk: `/usr/local` is ours, in a directory of its own.
-struct Tree {
+/// Builds a root around this machine's programs, and returns the bind mounts that it needs.
+fn build_from_machine(
+    layout: &RootLayout,
+    spec: &ContainerSpec,
+    has_many_users: bool,
+) -> io::Result<Vec<Mount>> {
+    create_skeleton(layout)?;
+
+    let mut binds = share_system_directories(layout)?;
+    populate_etc(layout, spec, &mut binds)?;
+    install_programs(layout, spec, &mut binds)?;
+
+    create_image_content(layout, spec, has_many_users)?;
+    Ok(binds)
+}
+
+/// Keeps a writable volume at `/etc` from hiding the pod's `resolv.conf` and `hosts`.
+fn mount_files_over_etc_volume(spec: &mut ContainerSpec, directory: &Path) -> io::Result<()> {
+    let etc = Path::new("/etc");
+    let has_etc_volume = spec.mounts.iter().any(|mount| mount.target == etc && !mount.read_only);
+    if !has_etc_volume {
+        return Ok(());
+    }
+
+    for file in write_pod_files(spec, &directory.join("files"))? {
+        let is_in_etc = file.target.parent() == Some(etc);
+        let is_mounted = spec.mounts.iter().any(|mount| mount.target == file.target);
+        if is_in_etc && !is_mounted {
+            spec.mounts.push(file);
+        }
+    }
+    Ok(())
+}
+
+/// Writes the files that a pod gives its containers, such as `/etc/hosts`, into `folder`. Returns
+/// the mounts that lay each over the image's own file, as container engines do.
+fn write_pod_files(spec: &ContainerSpec, folder: &Path) -> io::Result<Vec<Mount>> {
+    let mut mounts = Vec::new();
+    for (number, (path, (content, mode, ..))) in spec.root.files.iter().enumerate() {
+        let source = folder.join(number.to_string());
+        write_file(&source, content, *mode)?;
+        mounts.push(Mount { source, target: path.clone(), read_only: false });
+    }
+    Ok(mounts)
+}
+
+/// The two directories on disk that make up a root without an image.
+struct RootLayout {
+    /// Becomes `/`.
     root: PathBuf,
-    local: PathBuf,
+    /// Becomes `/usr/local`, which belongs to the container while the rest of `/usr` is the
+    /// machine's.
+    usr_local: PathBuf,
 }
 
-impl Tree {
-    /// Where a path of the image is made.
-    fn place(&self, path: &Path) -> io::Result<PathBuf> {
+impl RootLayout {
+    /// Returns where a path of the container is on disk. Fails for a path in a system directory.
+    fn path_on_disk(&self, path: &Path) -> io::Result<PathBuf> {
         let path = below_root(path);
         if let Ok(below) = path.strip_prefix("usr/local") {
-            return Ok(self.local.join(below));
+            return Ok(self.usr_local.join(below));
         }
-        if MACHINE.iter().any(|name| path.starts_with(name)) {
-            return Err(io::Error::new(
-                io::ErrorKind::ReadOnlyFilesystem,
-                format!(
-                    "/{} would lie among this machine's own programs; /usr/local is the \
-                     container's",
-                    path.display()
-                ),
-            ));
+
+        if is_in_system_directory(&path) {
+            let message = format!(
+                "/{} would lie among this machine's own programs; /usr/local is the container's",
+                path.display()
+            );
+            return Err(io::Error::new(io::ErrorKind::ReadOnlyFilesystem, message));
         }
-        let path = path
-            .strip_prefix("var/run")
-            .map_or_else(|_| path.clone(), |below| Path::new("run").join(below));
-        Ok(self.root.join(path))
+
+        // `/var/run` is a link to `/run`.
+        match path.strip_prefix("var/run") {
+            Ok(below) => Ok(self.root.join("run").join(below)),
+            Err(_) => Ok(self.root.join(&path)),
+        }
     }
+}
+
+/// Whether a path without a leading slash is in one of the [`SYSTEM_DIRECTORIES`].
+fn is_in_system_directory(path: &Path) -> bool {
+    SYSTEM_DIRECTORIES.iter().any(|name| path.starts_with(name))
+}
+
+/// Creates the empty directories that every image has.
+fn create_skeleton(layout: &RootLayout) -> io::Result<()> {
+    make_directory(&layout.usr_local, 0o755)?;
+    for (path, mode) in skeleton::DIRECTORIES {
+        make_directory(&layout.root.join(path), mode)?;
+    }
+    symlink("../run", layout.root.join("var/run"))?;
+
+    for name in ["bin", "sbin", "lib", "share", "etc"] {
+        make_directory(&layout.usr_local.join(name), 0o755)?;
+    }
+    Ok(())
+}
+
+/// Returns the bind mounts for this machine's system directories, and creates their mount points.
+/// A system directory that is a symbolic link becomes the same link in the container.
+fn share_system_directories(layout: &RootLayout) -> io::Result<Vec<Mount>> {
+    let mut binds = Vec::new();
+    for name in SYSTEM_DIRECTORIES {
+        let source = Path::new("/").join(name);
+        let Ok(metadata) = fs::symlink_metadata(&source) else { continue };
+        let mount_point = layout.root.join(name);
+        if metadata.is_symlink() {
+            symlink(fs::read_link(&source)?, mount_point)?;
+            continue;
+        }
+        if !metadata.is_dir() {
+            continue;
+        }
+
+        if !mount_point.exists() {
+            make_directory(&mount_point, 0o755)?;
+        }
+        if name == "usr" && !Path::new("/usr/local").is_dir() {
+            share_usr_by_entry(&mount_point, &mut binds)?;
+        } else {
+            binds.push(read_only_bind(source, name));
+        }
+    }
+
+    let source = layout.usr_local.clone();
+    binds.push(Mount { source, target: "usr/local".into(), read_only: false });
+    // The machine's cache of libraries may name some of these.
+    if Path::new("/usr/local/lib").is_dir() {
+        binds.push(read_only_bind("/usr/local/lib", "usr/local/lib"));
+    }
+    Ok(binds)
+}
+
+/// Mounts each entry of the machine's `/usr` into the container's own `usr` directory.
+///
+/// This is for a machine without `/usr/local`, since no mount point can be created in its `/usr`.
+fn share_usr_by_entry(usr: &Path, binds: &mut Vec<Mount>) -> io::Result<()> {
+    for entry in fs::read_dir("/usr")? {
+        let entry = entry?;
+        make_directory(&usr.join(entry.file_name()), 0o755)?;
+        binds.push(read_only_bind(entry.path(), Path::new("usr").join(entry.file_name())));
+    }
+    make_directory(&usr.join("local"), 0o755)
+}
+
+/// Fills `/etc` with default files and with entries of this machine, unless `spec` has its own.
+fn populate_etc(
+    layout: &RootLayout,
+    spec: &ContainerSpec,
+    binds: &mut Vec<Mount>,
+) -> io::Result<()> {
+    let etc = layout.root.join("etc");
+    for (name, content) in skeleton::ETC.into_iter().chain([("hosts", DEFAULT_HOSTS)]) {
+        if !spec.root.files.contains_key(&Path::new("/etc").join(name)) {
+            write_file(&etc.join(name), content.as_bytes(), 0o644)?;
+        }
+    }
+
+    for name in SHARED_ETC_ENTRIES {
+        let source = Path::new("/etc").join(name);
+        if spec.root.files.keys().any(|path| path.starts_with(&source)) {
+            continue;
+        }
+
+        // Follow links: `localtime` leads to a file in `/usr`.
+        let Ok(metadata) = fs::metadata(&source) else { continue };
+        if metadata.is_dir() {
+            make_directory(&etc.join(name), 0o755)?;
+        } else {
+            write_file(&etc.join(name), b"", 0o644)?;
+        }
+        binds.push(read_only_bind(fs::canonicalize(source)?, Path::new("etc").join(name)));
+    }
+    Ok(())
+}
+
+/// Creates the directories and files that `spec` lists for the image.
+fn create_image_content(
+    layout: &RootLayout,
+    spec: &ContainerSpec,
+    has_many_users: bool,
+) -> io::Result<()> {
+    for (path, (mode, uid, gid)) in &spec.root.directories {
+        let directory = layout.path_on_disk(path)?;
+        make_directories(&directory)?;
+        fs::set_permissions(&directory, Permissions::from_mode(*mode))?;
+        if has_many_users {
+            set_owner(&directory, *uid, *gid)?;
+        }
+    }
+
+    for (path, (content, mode, uid, gid)) in &spec.root.files {
+        let file = layout.path_on_disk(path)?;
+        write_file(&file, content, *mode)?;
+        if has_many_users {
+            set_owner(&file, *uid, *gid)?;
+        }
+    }
+    Ok(())
+}
+
+/// Installs the programs of `spec`, usually in `/usr/local/bin`.
+///
+/// Where possible, a program is a link into its own directory, so that it finds the files beside
+/// it. A program that this machine keeps from other users is copied instead, because every user can
+/// run the programs of an image.
+fn install_programs(
+    layout: &RootLayout,
+    spec: &ContainerSpec,
+    binds: &mut Vec<Mount>,
+) -> io::Result<()> {
+    let mut copies = BTreeMap::new();
+    for (name, path) in &spec.root.programs {
+        let program = fs::canonicalize(path).map_err(|error| {
+            io::Error::new(error.kind(), format!("the program {}: {error}", path.display()))
+        })?;
+        let target = below_root(&Path::new("/usr/local/bin").join(name));
+        if is_already_in_place(&program, &target) {
+            continue;
+        }
+        let target_on_disk = match target.strip_prefix("usr/local") {
+            Ok(below) => layout.usr_local.join(below),
+            Err(_) => layout.root.join(&target),
+        };
+
+        let directory_mount = program_directory_mount(&program, spec);
+        let directory = directory_mount.as_ref().map(|mount| mount.source.as_path());
+        let python_folders = virtual_env::folders_for(&program, directory);
+
+        if !is_runnable_by_all(directory, &program)? {
+            copy_program(program, target_on_disk, &mut copies)?;
+        } else if let Some(mount) = bind_containing(binds, &program) {
+            symlink(path_in_container(&program, &mount.source, &mount.target)?, target_on_disk)?;
+        } else if let Some(mount) = directory_mount {
+            make_directories(&layout.root.join(&mount.target))?;
+            symlink(path_in_container(&program, &mount.source, &mount.target)?, target_on_disk)?;
+            binds.push(mount);
+        } else {
+            // Mount only the program itself, over an empty file.
+            write_file(&target_on_disk, b"", 0o755)?;
+            binds.push(read_only_bind(program, target));
+        }
+
+        share_at_same_paths(layout, python_folders, binds)?;
+    }
+    Ok(())
+}
+
+/// Whether the container already sees `program` at `target`, through a system directory.
+fn is_already_in_place(program: &Path, target: &Path) -> bool {
+    let is_shared = !target.starts_with("usr/local") && is_in_system_directory(target);
+    is_shared && program == Path::new("/").join(target)
+}
+
+/// Returns the read-only mount through which the container sees `program`, if there is one.
+fn bind_containing<'a>(binds: &'a [Mount], program: &Path) -> Option<&'a Mount> {
+    // The container's own `/usr/local` hides the machine's.
+    if program.starts_with("/usr/local") {
+        return None;
+    }
+    binds.iter().find(|bind| bind.read_only && program.starts_with(&bind.source))
+}
+
+/// Copies `program` to `destination`. `copies` maps each program to its first copy, so that further
+/// names of the program can be hard links.
+fn copy_program(
+    program: PathBuf,
+    destination: PathBuf,
+    copies: &mut BTreeMap<PathBuf, PathBuf>,
+) -> io::Result<()> {
+    if let Some(first_copy) = copies.get(&program) {
+        return fs::hard_link(first_copy, &destination);
+    }
+    fs::copy(&program, &destination)?;
+    fs::set_permissions(&destination, Permissions::from_mode(0o755))?;
+    copies.insert(program, destination);
+    Ok(())
+}
+
+/// Mounts folders of this machine at their own paths, unless the container sees them there already.
+fn share_at_same_paths(
+    layout: &RootLayout,
+    folders: Vec<PathBuf>,
+    binds: &mut Vec<Mount>,
+) -> io::Result<()> {
+    for folder in folders {
+        let target = below_root(&folder);
+        let is_mounted = binds.iter().any(|bind| target.starts_with(&bind.target));
+        if is_in_system_directory(&target) || is_mounted {
+            continue;
+        }
+        make_directories(&layout.root.join(&target))?;
+        binds.push(read_only_bind(folder, target));
+    }
+    Ok(())
+}
+
+/// Returns the container's path of `program`, given that `source` is mounted at `target`.
+fn path_in_container(program: &Path, source: &Path, target: &Path) -> io::Result<PathBuf> {
+    let below = program.strip_prefix(source).map_err(io::Error::other)?;
+    // If the program itself is mounted, `below` is empty and `join` leaves a trailing slash, with
+    // which the path would lead nowhere. Collecting the components removes it.
+    Ok(Path::new("/").join(target).join(below).components().collect())
+}
+
+/// Whether every user may read and run `program`, and reach it from the mounted `directory`.
+fn is_runnable_by_all(directory: Option<&Path>, program: &Path) -> io::Result<bool> {
+    const OTHERS_SEARCH: u32 = 0o001;
+    const OTHERS_READ_AND_EXECUTE: u32 = 0o005;
+
+    if let Some(directory) = directory {
+        for parent in program.ancestors().skip(1).take_while(|path| path.starts_with(directory)) {
+            if file_mode(parent)? & OTHERS_SEARCH == 0 {
+                return Ok(false);
+            }
+        }
+    }
+    Ok(file_mode(program)? & OTHERS_READ_AND_EXECUTE == OTHERS_READ_AND_EXECUTE)
+}
+
+/// Returns the mount for the directory that belongs to `program`: its own, or the parent of its
+/// `bin`. Returns `None` if that mount would expose too much of the machine, or hide files of the
+/// container.
+fn program_directory_mount(program: &Path, spec: &ContainerSpec) -> Option<Mount> {
+    let mut directory = program.parent()?;
+    if matches!(directory.file_name()?.to_str(), Some("bin" | "sbin")) {
+        directory = directory.parent()?;
+    }
+
+    let relative = below_root(directory);
+    let depth = relative.components().count();
+    let top_level = relative.components().next()?.as_os_str().to_str()?;
+    let min_depth = if COMMON_DIRECTORIES.contains(&top_level) { 3 } else { 2 };
+    if depth < min_depth || relative.starts_with("usr/local") {
+        return None;
+    }
+
+    let target = if RESERVED_DIRECTORIES.contains(&top_level) {
+        Path::new(RELOCATION_DIRECTORY).join(&relative)
+    } else {
+        relative.clone()
+    };
+    let overlaps_directory = spec.root.directories.keys().any(|path| overlaps(path, &target));
+    let overlaps_volume = spec.mounts.iter().any(|mount| overlaps(&mount.target, &target));
+    if overlaps_directory || overlaps_volume {
+        return None;
+    }
+    Some(read_only_bind(directory, target))
+}
+
+/// Whether one of the two paths contains the other. `target` has no leading slash.
+fn overlaps(container_path: &Path, target: &Path) -> bool {
+    let path = below_root(container_path);
+    path.starts_with(target) || target.starts_with(&path)
+}
+
+fn read_only_bind(source: impl Into<PathBuf>, target: impl Into<PathBuf>) -> Mount {
+    Mount { source: source.into(), target: target.into(), read_only: true }
 }
 
 fn make_directory(path: &Path, mode: u32) -> io::Result<()> {
     DirBuilder::new().mode(mode).create(path)?;
-    // The umask took its part.
+    // Restore the bits that the umask has removed.
     fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
-/// Makes a directory and those above it that are missing, open to every user.
+/// Creates a directory and its missing parents, readable for every user.
 fn make_directories(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
@@ -199,7 +490,7 @@ fn make_directories(path: &Path) -> io::Result<()> {
     make_directory(path, 0o755)
 }
 
-fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
+fn write_file(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         make_directories(parent)?;
     }
@@ -209,7 +500,11 @@ fn write(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     file.set_permissions(Permissions::from_mode(mode))
 }
 
-fn own(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
+fn file_mode(path: &Path) -> io::Result<u32> {
+    Ok(fs::metadata(path)?.permissions().mode())
+}
+
+fn set_owner(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
     if uid == 0 && gid == 0 {
         return Ok(());
     }
@@ -218,200 +513,36 @@ fn own(path: &Path, uid: u32, gid: u32) -> io::Result<()> {
     })
 }
 
-fn bind(source: impl Into<PathBuf>, target: impl Into<PathBuf>) -> Mount {
-    Mount { source: source.into(), target: target.into(), read_only: true }
-}
+/// Returns a container's capabilities: the default set without `dropped`, plus `added`.
+///
+/// A name may have the prefix `CAP_`, and `ALL` stands for every capability.
+pub(super) fn capabilities(dropped: &[String], added: &[String]) -> Vec<String> {
+    let dropped: Vec<String> = dropped.iter().map(|name| normalize_capability(name)).collect();
+    let added: Vec<String> = added.iter().map(|name| normalize_capability(name)).collect();
+    let includes_all = |names: &[String]| names.iter().any(|name| name == "ALL");
 
-fn machine(tree: &Tree) -> io::Result<Vec<Mount>> {
-    let mut binds = Vec::new();
-    for name in MACHINE {
-        let source = Path::new("/").join(name);
-        let Ok(metadata) = fs::symlink_metadata(&source) else { continue };
-        let target = tree.root.join(name);
-        if metadata.is_symlink() {
-            symlink(fs::read_link(&source)?, target)?;
-        } else if metadata.is_dir() {
-            if !target.exists() {
-                make_directory(&target, 0o755)?;
-            }
-            if name == "usr" && !Path::new("/usr/local").is_dir() {
-                // Nothing can be made in the machine's /usr, so its parts are put into one of ours.
-                for entry in fs::read_dir("/usr")? {
-                    let entry = entry?;
-                    make_directory(&target.join(entry.file_name()), 0o755)?;
-                    binds.push(bind(entry.path(), Path::new(name).join(entry.file_name())));
-                }
-                make_directory(&target.join("local"), 0o755)?;
-            } else {
-                binds.push(bind(source, name));
-            }
-        }
-    }
-    binds.push(Mount { source: tree.local.clone(), target: "usr/local".into(), read_only: false });
-    // The machine's cache of libraries may name some of these.
-    if Path::new("/usr/local/lib").is_dir() {
-        binds.push(bind("/usr/local/lib", "usr/local/lib"));
-    }
-    Ok(binds)
-}
-
-fn etc(tree: &Tree, spec: &ContainerSpec, binds: &mut Vec<Mount>) -> io::Result<()> {
-    let etc = tree.root.join("etc");
-    for (name, content) in skeleton::ETC.into_iter().chain([("hosts", HOSTS)]) {
-        if !spec.root.files.contains_key(&Path::new("/etc").join(name)) {
-            write(&etc.join(name), content.as_bytes(), 0o644)?;
-        }
-    }
-    for name in ETC {
-        let source = Path::new("/etc").join(name);
-        if spec.root.files.keys().any(|path| path.starts_with(&source)) {
-            continue;
-        }
-        // A link (localtime) leads to what is in /usr.
-        let Ok(metadata) = fs::metadata(&source) else { continue };
-        if metadata.is_dir() {
-            make_directory(&etc.join(name), 0o755)?;
-        } else {
-            write(&etc.join(name), b"", 0o644)?;
-        }
-        binds.push(bind(fs::canonicalize(source)?, Path::new("etc").join(name)));
-    }
-    Ok(())
-}
-
-/// Each program is a link, as a rule in `/usr/local/bin`, to where it lies on this machine, so that
-/// it finds what lies beside it. One that this machine keeps from other users is copied: in an
-/// image, programs are for everybody.
-fn programs(tree: &Tree, spec: &ContainerSpec, binds: &mut Vec<Mount>) -> io::Result<()> {
-    let mut copies: BTreeMap<PathBuf, PathBuf> = BTreeMap::new();
-    for (name, path) in &spec.root.programs {
-        let program = fs::canonicalize(path).map_err(|error| {
-            io::Error::new(error.kind(), format!("the program {}: {error}", path.display()))
-        })?;
-        let place = below_root(&Path::new("/usr/local/bin").join(name));
-        let is_of_the_machine =
-            !place.starts_with("usr/local") && MACHINE.iter().any(|shown| place.starts_with(shown));
-        if is_of_the_machine && program == Path::new("/").join(&place) {
-            // In place already.
-            continue;
-        }
-        let at = place
-            .strip_prefix("usr/local")
-            .map_or_else(|_| tree.root.join(&place), |below| tree.local.join(below));
-        let beside = shown_with_its_directory(&program, spec);
-        let environments =
-            virtual_env::folders_for(&program, beside.as_ref().map(|shown| shown.source.as_path()));
-        let seen = binds.iter().find(|bind| {
-            bind.read_only
-                && program.starts_with(&bind.source)
-                && !program.starts_with("/usr/local")
-        });
-        if !is_open(beside.as_ref().map(|shown| shown.source.as_path()), &program)? {
-            if let Some(copy) = copies.get(&program) {
-                fs::hard_link(copy, &at)?;
-            } else {
-                fs::copy(&program, &at)?;
-                fs::set_permissions(&at, Permissions::from_mode(0o755))?;
-                copies.insert(program, at);
-            }
-        } else if let Some(bind) = seen {
-            symlink(seen_at(&program, &bind.source, &bind.target)?, at)?;
-        } else if let Some(shown) = beside {
-            make_directories(&tree.root.join(&shown.target))?;
-            symlink(seen_at(&program, &shown.source, &shown.target)?, at)?;
-            binds.push(shown);
-        } else {
-            write(&at, b"", 0o755)?;
-            binds.push(bind(program, place));
-        }
-        show_in_place(tree, environments, binds)?;
-    }
-    Ok(())
-}
-
-/// Shows folders of this machine at their own paths, unless the container sees them there already.
-fn show_in_place(tree: &Tree, folders: Vec<PathBuf>, binds: &mut Vec<Mount>) -> io::Result<()> {
-    for folder in folders {
-        let target = below_root(&folder);
-        let is_of_the_machine = MACHINE.iter().any(|name| target.starts_with(name));
-        if is_of_the_machine || binds.iter().any(|shown| target.starts_with(&shown.target)) {
-            continue;
-        }
-        make_directories(&tree.root.join(&target))?;
-        binds.push(bind(folder, target));
-    }
-    Ok(())
-}
-
-/// Where a container sees a program that lies below `directory` on this machine, which it sees at
-/// `target`.
-fn seen_at(program: &Path, directory: &Path, target: &Path) -> io::Result<PathBuf> {
-    let below = program.strip_prefix(directory).map_err(io::Error::other)?;
-    // Where the program itself is shown nothing is below it, and a path that ends in a slash would
-    // lead nowhere.
-    Ok(Path::new("/").join(target).join(below).components().collect())
-}
-
-/// Whether every user may run a program and, if its directory is shown, get there from it.
-fn is_open(directory: Option<&Path>, program: &Path) -> io::Result<bool> {
-    let mode = |path: &Path| fs::metadata(path).map(|metadata| metadata.permissions().mode());
-    if let Some(directory) = directory {
-        for way in program.ancestors().skip(1).take_while(|way| way.starts_with(directory)) {
-            if mode(way)? & 0o001 == 0 {
-                return Ok(false);
-            }
-        }
-    }
-    Ok(mode(program)? & 0o005 == 0o005)
-}
-
-/// The directory that a program brings along: its own, or what is above its `bin`; none where that
-/// would show too much or hide something of the container.
-fn shown_with_its_directory(program: &Path, spec: &ContainerSpec) -> Option<Mount> {
-    let directory = program.parent()?;
-    let directory = if matches!(directory.file_name()?.to_str(), Some("bin" | "sbin")) {
-        directory.parent()?
-    } else {
-        directory
-    };
-    let place = below_root(directory);
-    let common = place.components().count() < 2 || place.starts_with("usr/local");
-    let first = place.components().next()?.as_os_str().to_str()?;
-    let own = TOO_COMMON.contains(&first) && place.components().count() < 3;
-    let target =
-        if ITS_OWN.contains(&first) { Path::new(OPEN).join(&place) } else { place.clone() };
-    let hides =
-        |path: &Path| below_root(path).starts_with(&target) || target.starts_with(below_root(path));
-    let taken = spec.root.directories.keys().any(|path| hides(path))
-        || spec.mounts.iter().any(|mount| hides(&mount.target));
-    (!common && !own && !taken).then(|| bind(directory, target))
-}
-
-/// The usual set, less what is dropped, and what is added; names with or without `CAP_`, `ALL` for
-/// all.
-pub(super) fn capabilities(drop: &[String], add: &[String]) -> Vec<String> {
-    let plain = |name: &String| {
-        let name = name.to_ascii_uppercase();
-        name.strip_prefix("CAP_").map_or(name.clone(), str::to_owned)
-    };
-    let (drop, add): (Vec<_>, Vec<_>) =
-        (drop.iter().map(plain).collect(), add.iter().map(plain).collect());
-    let all = |names: &[String]| names.iter().any(|name| name == "ALL");
-    let mut kept: Vec<String> = if all(&add) {
+    let mut granted: Vec<String> = if includes_all(&added) {
         caps::all()
             .iter()
             .map(|capability| capability.to_string().trim_start_matches("CAP_").to_owned())
             .collect()
-    } else if all(&drop) {
+    } else if includes_all(&dropped) {
         Vec::new()
     } else {
-        CAPABILITIES.map(str::to_owned).into()
+        DEFAULT_CAPABILITIES.map(str::to_owned).into()
     };
-    kept.retain(|name| !drop.contains(name));
-    kept.extend(add.into_iter().filter(|name| name != "ALL"));
-    kept.sort();
-    kept.dedup();
-    kept
+
+    granted.retain(|name| !dropped.contains(name));
+    granted.extend(added.into_iter().filter(|name| name != "ALL"));
+    granted.sort();
+    granted.dedup();
+    granted
+}
+
+/// Returns a capability's name in upper case and without `CAP_`.
+fn normalize_capability(name: &str) -> String {
+    let name = name.to_ascii_uppercase();
+    name.strip_prefix("CAP_").unwrap_or(&name).to_owned()
 }
 
 #[cfg(test)]
@@ -444,9 +575,12 @@ mod tests {
         #[case] directory: &str,
         #[case] expected: &str,
     ) {
-        let seen =
-            seen_at(Path::new("/tmp/tools/program"), Path::new(directory), Path::new("opt/tools"))
-                .expect("below it");
+        let seen = path_in_container(
+            Path::new("/tmp/tools/program"),
+            Path::new(directory),
+            Path::new("opt/tools"),
+        )
+        .expect("below it");
         assert_eq!(seen.to_str(), Some(expected));
     }
 
@@ -466,8 +600,8 @@ mod tests {
         #[case] expected: Option<(&str, &str)>,
     ) {
         let spec = ContainerSpec::example(&["true"]);
-        let expected = expected.map(|(directory, target)| bind(directory, target));
-        assert_eq!(shown_with_its_directory(Path::new(program), &spec), expected);
+        let expected = expected.map(|(directory, target)| read_only_bind(directory, target));
+        assert_eq!(program_directory_mount(Path::new(program), &spec), expected);
     }
 
     #[rstest]
@@ -488,8 +622,10 @@ mod tests {
         fs::set_permissions(bin.join("program"), Permissions::from_mode(program))?;
         fs::set_permissions(&bin, Permissions::from_mode(0o755))?;
         fs::set_permissions(&prefix, Permissions::from_mode(directory))?;
-        let (shown, alone) =
-            (is_open(Some(&prefix), &bin.join("program"))?, is_open(None, &bin.join("program"))?);
+        let (shown, alone) = (
+            is_runnable_by_all(Some(&prefix), &bin.join("program"))?,
+            is_runnable_by_all(None, &bin.join("program"))?,
+        );
         assert_eq!((shown, alone), (open, program == 0o755));
         Ok(())
     }

@@ -1,5 +1,7 @@
-//! A container's main process: starting it, waiting for it, signals, freezing, and what is left of
-//! it.
+//! Starts a container's main process and manages it: waiting, signals, freezing and cleanup.
+//!
+//! The node prepares the container's directory and spawns the hidden subcommand `__init` (see
+//! `container`), which becomes the container's command. [`Running`] is the handle to that process.
 
 use super::{
     super::{run_directory::remove_cgroup, this_node},
@@ -14,11 +16,12 @@ use super::{
 };
 use nix::sys::signal::Signal;
 use std::{
-    fs, io,
+    fs,
+    io::{self, PipeWriter},
     os::{fd::OwnedFd, unix::process::ExitStatusExt},
     path::{Path, PathBuf},
     pin::Pin,
-    process::Stdio,
+    process::{ExitStatus, Stdio},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -32,74 +35,82 @@ use tokio::{
     task::JoinHandle,
 };
 
-/// How long the last output may take to be written after the container has ended.
-const LAST_OUTPUT: Duration = Duration::from_secs(5);
+/// How long the last output may take to reach the log after the container has ended.
+const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A container's main process; clones are the same one.
+/// Numbers the containers of this run.
+static NEXT_CONTAINER_NUMBER: AtomicU64 = AtomicU64::new(1);
+
+/// A handle to a container's main process. Clones refer to the same process.
 #[derive(Clone, Debug)]
 pub struct Running {
     pub(super) inner: Arc<Inner>,
 }
 
+/// The state that all clones of a [`Running`] share.
 #[derive(Debug)]
 pub(super) struct Inner {
     pub(super) pid: i32,
     pub(super) pid_namespace: String,
+    /// The namespaces of the pod.
     pub(super) namespaces: Namespaces,
+    /// Holds the container's root and its plan.
     pub(super) directory: PathBuf,
     pub(super) log: PathBuf,
+    /// Counts the commands that were run in the container, to name their files.
     pub(super) joined: AtomicU64,
-    /// Held by each task that starts a process in the container, and alone by who stops all of
-    /// them: one that is stopped between fork and exec would never notify its parent that it has
-    /// begun.
+    /// Held for reading while a command is spawned, and for writing while the container is being
+    /// frozen. A process that is stopped between fork and exec would never notify its parent that
+    /// it has started.
     pub(super) starting: RwLock<()>,
     /// Changes when the log grows, and closes when it is complete.
-    logged: watch::Receiver<()>,
+    log_changes: watch::Receiver<()>,
     started: SystemTime,
     start_ticks: u64,
     exit: watch::Receiver<Option<Exit>>,
     cgroup: Option<Arc<Cgroup>>,
     mounts: Vec<Mount>,
-    memory: Option<u64>,
+    memory_limit: Option<u64>,
 }
 
-/// Numbers the containers of this run.
-static STARTED: AtomicU64 = AtomicU64::new(1);
-
-/// Starts a container in a pod's namespaces.
+/// Starts a container in a pod's namespaces. Cleans up if that fails.
 pub(super) async fn start(
     namespaces: &Namespaces,
     spec: ContainerSpec,
 ) -> Result<Running, StartError> {
-    let id = format!("{}-{}", STARTED.fetch_add(1, Ordering::Relaxed), safe(&spec.name));
+    let number = NEXT_CONTAINER_NUMBER.fetch_add(1, Ordering::Relaxed);
+    let id = format!("{number}-{}", safe_file_name(&spec.name));
     let directory = this_node::run_directory().join("containers").join(&id);
+
     let prepared = {
-        let (directory, spec) = (directory.clone(), spec.clone());
+        let directory = directory.clone();
+        let spec = spec.clone();
         tokio::task::spawn_blocking(move || prepare(spec, &id, &directory))
             .await
             .map_err(io::Error::other)?
     };
-    let (begun, cgroup) = match prepared {
-        Ok(cgroup) => {
-            let cgroup = cgroup.map(Arc::new);
-            (begin(namespaces, &directory, &spec, cgroup.clone()).await, cgroup)
+    let cgroup = match prepared {
+        Ok(cgroup) => cgroup.map(Arc::new),
+        Err(error) => {
+            clean_up(&directory, None).await?;
+            return Err(preparation_error(error));
         }
-        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => {
-            (Err(StartError::Impossible(error.to_string())), None)
-        }
-        Err(error) => (Err(error.into()), None),
     };
-    match &begun {
+
+    let launched = launch(namespaces, &directory, &spec, cgroup.clone()).await;
+    match &launched {
         Ok(running) => tracing::debug!(container = spec.name, pid = running.pid(), "started"),
-        Err(_) => clear(&directory, cgroup.as_deref()).await?,
+        Err(_) => clean_up(&directory, cgroup.as_deref()).await?,
     }
-    begun
+    launched
 }
 
-fn safe(name: &str) -> String {
+fn safe_file_name(name: &str) -> String {
     name.chars().map(|c| if c.is_ascii_alphanumeric() || c == '-' { c } else { '-' }).collect()
 }
 
+/// Creates the container's root and plan in `directory`. Returns the container's new cgroup, if it
+/// has a memory limit that this machine can enforce.
 fn prepare(spec: ContainerSpec, id: &str, directory: &Path) -> io::Result<Option<Cgroup>> {
     fs::create_dir_all(directory)?;
     let facts = super::facts();
@@ -110,179 +121,211 @@ fn prepare(spec: ContainerSpec, id: &str, directory: &Path) -> io::Result<Option
     if let Some(parent) = spec.log.parent() {
         fs::create_dir_all(parent)?;
     }
-    let mut plan =
-        root::build(spec, directory, facts.run_as_user.is_ok(), cgroup.as_ref().map(Cgroup::path))?;
+
+    let has_many_users = facts.run_as_user.is_ok();
+    let cgroup_path = cgroup.as_ref().map(Cgroup::path);
+    let mut plan = root::build(spec, directory, has_many_users, cgroup_path)?;
     if let Some(folder) = plan.spec.root.kept.clone() {
         kept::use_kept_root(&mut plan, directory, &folder)?;
     }
+
     fs::write(directory.join("plan.json"), serde_json::to_vec(&plan)?)?;
     fs::create_dir_all(directory.join("joining"))?;
     Ok(cgroup)
 }
 
-async fn begin(
+/// Separates a root that the specification makes impossible from a failure of the runtime.
+fn preparation_error(error: io::Error) -> StartError {
+    if error.kind() == io::ErrorKind::ReadOnlyFilesystem {
+        StartError::Impossible(error.to_string())
+    } else {
+        error.into()
+    }
+}
+
+/// Spawns the main process of a prepared container, and returns once it runs the command.
+async fn launch(
     namespaces: &Namespaces,
     directory: &Path,
     spec: &ContainerSpec,
     cgroup: Option<Arc<Cgroup>>,
 ) -> Result<Running, StartError> {
-    let (log, user) = (spec.log.clone(), spec.user.0);
-    let plan = directory.join("plan.json");
-    let (output, writer) = io::pipe()?;
-    // A program may open /dev/stdout again, which asks for the right to.
+    let (log_reader, log_writer) = io::pipe()?;
+    // A program may reopen /dev/stdout, and needs permission for that.
     if super::facts().run_as_user.is_ok() {
-        nix::unistd::fchown(&writer, Some(user.into()), None).map_err(io::Error::from)?;
+        let (uid, ..) = spec.user;
+        nix::unistd::fchown(&log_writer, Some(uid.into()), None).map_err(io::Error::from)?;
     }
-    let (mut child, started) = namespaces
-        .inside(move || {
-            // This thread's next child is PID 1 of the new PID namespace.
-            nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWPID)?;
-            let started = SystemTime::now();
-            let child = Command::new("/proc/self/exe")
-                .arg(container::INIT)
-                .arg(plan)
-                .stdin(Stdio::null())
-                .stdout(Stdio::piped())
-                .stderr(Stdio::from(writer))
-                .spawn()?;
-            Ok((child, started))
-        })
-        .await?;
-    let (pump, logged) = log::pump(OwnedFd::from(output), &log)?;
+
+    let plan_file = directory.join("plan.json");
+    let (mut child, started) =
+        namespaces.inside(move || spawn_init(&plan_file, log_writer)).await?;
+    let (log_task, log_changes) = log::pump(OwnedFd::from(log_reader), &spec.log)?;
     let pid = child
         .id()
         .and_then(|pid| i32::try_from(pid).ok())
         .ok_or_else(|| io::Error::other("the process has no PID"))?;
-    let mut answer = Vec::new();
+
+    // The process writes a start error to standard output. A successful exec closes that pipe, so
+    // empty output means that the command runs.
+    let mut error_json = Vec::new();
     if let Some(mut stdout) = child.stdout.take() {
-        // It is closed by exec, so that an empty answer means that the command runs.
-        stdout.read_to_end(&mut answer).await?;
+        stdout.read_to_end(&mut error_json).await?;
     }
-    // Not reaped yet, so that it is there even if it has ended already.
+    // The process is not reaped yet, so it is in /proc even if it has ended already.
     let process = processes::process(pid);
     let pid_namespace = processes::pid_namespace(pid);
-    if !answer.is_empty() {
+    if !error_json.is_empty() {
         child.wait().await?;
-        pump.abort();
-        return Err(serde_json::from_slice::<StartError>(&answer).map_err(io::Error::other)?);
+        log_task.abort();
+        let error: StartError = serde_json::from_slice(&error_json).map_err(io::Error::other)?;
+        return Err(error);
     }
-    let start_ticks =
-        process.ok_or_else(|| io::Error::other("the process is not in /proc"))?.start_ticks;
+    let process = process.ok_or_else(|| io::Error::other("the process is not in /proc"))?;
+
     let inner = Inner {
         pid,
         pid_namespace: pid_namespace.unwrap_or_default(),
         namespaces: namespaces.clone(),
         directory: directory.to_owned(),
-        log,
+        log: spec.log.clone(),
         joined: AtomicU64::new(0),
         starting: RwLock::new(()),
-        logged,
+        log_changes,
         started,
-        start_ticks,
-        exit: follow(child, pump, cgroup.clone()),
+        start_ticks: process.start_ticks,
+        exit: watch_exit(child, log_task, cgroup.clone()),
         cgroup,
         mounts: spec.mounts.clone(),
-        memory: spec.memory,
+        memory_limit: spec.memory,
     };
     Ok(Running { inner: Arc::new(inner) })
 }
 
-/// Waits for the end on a task of its own and keeps it for everybody who asks.
-fn follow(
-    mut child: Child,
-    pump: JoinHandle<()>,
-    cgroup: Option<Arc<Cgroup>>,
-) -> watch::Receiver<Option<Exit>> {
-    let (report, exit) = watch::channel(None);
-    tokio::spawn(async move {
-        let status = child.wait().await.inspect_err(
-            |error| tracing::error!(%error, "how a container's process ended cannot be learnt"),
-        );
-        // A reader after the end finds the whole log. Nobody writes any more: the kernel has ended
-        // the whole PID namespace.
-        if tokio::time::timeout(LAST_OUTPUT, pump).await.is_err() {
-            tracing::warn!("a container's last output was not written in time");
-        }
-        let signal = status.as_ref().ok().and_then(ExitStatusExt::signal);
-        let code = status
-            .ok()
-            .and_then(|status| status.code())
-            .unwrap_or_else(|| 128 + signal.unwrap_or(0));
-        let out_of_memory =
-            signal == Some(Signal::SIGKILL as i32) && cgroup.is_some_and(|cgroup| cgroup.killed());
-        // Nobody may be interested.
-        let _ = report.send(Some(Exit { code, signal, out_of_memory }));
-    });
-    exit
+/// Spawns `__init` in a new PID namespace, and returns it with its start time. The calling thread
+/// must be in the pod's namespaces.
+fn spawn_init(plan_file: &Path, log_writer: PipeWriter) -> io::Result<(Child, SystemTime)> {
+    // This thread's next child is PID 1 of the new PID namespace.
+    nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWPID)?;
+
+    let started = SystemTime::now();
+    let child = Command::new("/proc/self/exe")
+        .arg(container::INIT)
+        .arg(plan_file)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::from(log_writer))
+        .spawn()?;
+    Ok((child, started))
 }
 
-/// Removes the control group and moves the directory out of the way; the files themselves go in the
-/// background, since a disk may take its time for each.
-async fn clear(directory: &Path, cgroup: Option<&Cgroup>) -> io::Result<()> {
+/// Spawns a task that waits for `child`, and returns the channel on which it publishes the exit.
+fn watch_exit(
+    mut child: Child,
+    log_task: JoinHandle<()>,
+    cgroup: Option<Arc<Cgroup>>,
+) -> watch::Receiver<Option<Exit>> {
+    let (sender, receiver) = watch::channel(None);
+    tokio::spawn(async move {
+        let status = child.wait().await;
+        if let Err(error) = &status {
+            tracing::error!(%error, "how a container's process ended cannot be learnt");
+        }
+
+        // The log must be complete before the exit is published. No writer is left, because the
+        // kernel has ended the whole PID namespace.
+        if tokio::time::timeout(LOG_FLUSH_TIMEOUT, log_task).await.is_err() {
+            tracing::warn!("a container's last output was not written in time");
+        }
+
+        // There may be no receiver left.
+        let _ = sender.send(Some(exit_from_status(status.ok(), cgroup.as_deref())));
+    });
+    receiver
+}
+
+/// Describes how a process ended. `status` is `None` if waiting for the process failed.
+fn exit_from_status(status: Option<ExitStatus>, cgroup: Option<&Cgroup>) -> Exit {
+    let signal = status.and_then(|status| status.signal());
+    let own_code = status.and_then(|status| status.code());
+    let code = own_code.unwrap_or_else(|| 128 + signal.unwrap_or(0));
+
+    let was_killed = signal == Some(Signal::SIGKILL as i32);
+    let out_of_memory = was_killed && cgroup.is_some_and(Cgroup::killed);
+    Exit { code, signal, out_of_memory }
+}
+
+/// Removes the cgroup and moves the container's directory to the trash. Its files are deleted in
+/// the background, because a disk may be slow for each of them.
+async fn clean_up(directory: &Path, cgroup: Option<&Cgroup>) -> io::Result<()> {
     if let Some(cgroup) = cgroup {
         remove_cgroup(cgroup.path()).await.map_err(io::Error::other)?;
     }
+
     let trash = this_node::run_directory().join("trash");
     tokio::fs::create_dir_all(&trash).await?;
     let Some(name) = directory.file_name() else { return Ok(()) };
-    let doomed = trash.join(name);
-    match tokio::fs::rename(directory, &doomed).await {
+    let trashed = trash.join(name);
+    match tokio::fs::rename(directory, &trashed).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         other => other?,
     }
+
     tokio::task::spawn_blocking(move || {
-        if let Err(error) = fs::remove_dir_all(&doomed) {
-            // The keeper removes the whole run directory, and says so if it cannot.
-            tracing::warn!(%error, path = %doomed.display(), "left to the keeper");
+        if let Err(error) = fs::remove_dir_all(&trashed) {
+            // The keeper process removes the whole run directory, and reports it if it cannot.
+            tracing::warn!(%error, path = %trashed.display(), "left to the keeper");
         }
     });
     Ok(())
 }
 
 impl Running {
-    /// The main process, as the node numbers it.
+    /// Returns the PID of the main process, as seen from the node.
     #[must_use]
     pub fn pid(&self) -> i32 {
         self.inner.pid
     }
 
-    /// When it was started.
+    /// Returns the time at which the container was started.
     #[must_use]
     pub fn started(&self) -> SystemTime {
         self.inner.started
     }
 
-    /// When it was started, in clock ticks since boot: no two processes of one PID share it.
+    /// Returns the start time in clock ticks since boot. It distinguishes processes with the same
+    /// PID.
     #[must_use]
     pub fn start_ticks(&self) -> u64 {
         self.inner.start_ticks
     }
 
-    /// Streams its log from the start until it has ended.
+    /// Streams the log from its beginning until the container has ended.
     pub(crate) async fn follow_log(&self) -> io::Result<Pin<Box<dyn AsyncRead + Send>>> {
-        log::follow(&self.inner.log, self.inner.logged.clone()).await
+        log::follow(&self.inner.log, self.inner.log_changes.clone()).await
     }
 
-    /// How it ended, if it has.
+    /// Returns how the container ended, or `None` while it runs.
     #[must_use]
     pub fn exit(&self) -> Option<Exit> {
         *self.inner.exit.borrow()
     }
 
-    /// Waits for the end; any number may wait, and ask again later.
+    /// Waits until the container has ended. Any number of tasks may call this, also after the end.
     pub async fn wait(&self) -> Exit {
         let mut exit = self.inner.exit.clone();
         let ended = exit.wait_for(Option::is_some).await.ok().and_then(|exit| *exit);
-        // The task that follows it ends only with the runtime, and then nobody is here to ask.
+        // The channel closes early only if the runtime shuts down, and then no caller is left.
         ended.unwrap_or(Exit { code: 128, signal: None, out_of_memory: false })
     }
 
-    /// Sends a signal to the main process, from the node; one that has ended is no error. As in a
-    /// cluster, a main process that has no handler for it does not notice any signal but SIGKILL
+    /// Sends a signal from the node to the main process. An ended container is not an error.
+    ///
+    /// As in a cluster, a main process ignores signals for which it has no handler, except SIGKILL
     /// and SIGSTOP.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the kernel refuses.
     pub fn signal(&self, signal: Signal) -> io::Result<()> {
         if self.exit().is_some() {
             return Ok(());
@@ -290,23 +333,23 @@ impl Running {
         processes::send(self.inner.pid, signal)
     }
 
-    /// Stops every process of the container and sees each of them stopped. What is run in it later
-    /// runs.
+    /// Stops every process of the container and waits until all have stopped. Commands that are
+    /// started in the container later are not frozen.
     ///
     /// # Errors
     /// [`FreezeError`].
     pub async fn freeze(&self) -> Result<(), FreezeError> {
-        self.living()?;
-        let _nobody_starts = self.inner.starting.write().await;
+        self.ensure_running()?;
+        let _blocks_new_commands = self.inner.starting.write().await;
         processes::freeze(&self.inner.pid_namespace).await
     }
 
-    /// Lets every process of the container run on.
+    /// Continues every process of the container.
     ///
     /// # Errors
     /// [`FreezeError`].
     pub async fn thaw(&self) -> Result<(), FreezeError> {
-        self.living()?;
+        self.ensure_running()?;
         processes::thaw(&self.inner.pid_namespace).await
     }
 
@@ -318,7 +361,7 @@ impl Running {
         })
     }
 
-    /// The processes of the container.
+    /// Returns the processes of the container; none once it has ended.
     #[must_use]
     pub fn processes(&self) -> Vec<ProcessInfo> {
         if self.exit().is_some() {
@@ -328,32 +371,32 @@ impl Running {
         }
     }
 
-    /// Its volumes, in the order of their depth.
+    /// Returns the volumes, sorted by the depth of their mount point.
     pub(in crate::targets::local) fn mounts(&self) -> &[Mount] {
         &self.inner.mounts
     }
 
-    /// Its memory limit, if no control group enforces it.
+    /// Returns the memory limit, if there is one and no cgroup enforces it.
     pub(in crate::targets::local) fn unenforced_memory_limit(&self) -> Option<u64> {
-        self.inner.memory.filter(|_| self.inner.cgroup.is_none())
+        if self.inner.cgroup.is_some() { None } else { self.inner.memory_limit }
     }
 
-    /// Whether its processes have more memory than this that the kernel could not reclaim.
+    /// Whether the container uses more than `bytes` of memory that the kernel could not reclaim.
     pub(in crate::targets::local) fn exceeds(&self, bytes: u64) -> bool {
         super::memory::exceeds(self.inner.pid, bytes)
     }
 
-    fn living(&self) -> Result<(), FreezeError> {
+    fn ensure_running(&self) -> Result<(), FreezeError> {
         if self.exit().is_some() { Err(FreezeError::NotRunning) } else { Ok(()) }
     }
 
-    /// Ends it if it still runs, and removes its root and control group; the log stays.
+    /// Kills the container if it still runs, and removes its root and cgroup. The log stays.
     ///
     /// # Errors
-    /// When the disk or the kernel refuses.
+    /// If the signal cannot be sent, or the root or the cgroup cannot be removed.
     pub async fn remove(&self) -> io::Result<()> {
         self.signal(Signal::SIGKILL)?;
         self.wait().await;
-        clear(&self.inner.directory, self.inner.cgroup.as_deref()).await
+        clean_up(&self.inner.directory, self.inner.cgroup.as_deref()).await
     }
 }

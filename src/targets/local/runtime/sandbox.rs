@@ -23,68 +23,66 @@ pub struct Sandbox {
     network: Arc<Network>,
     namespaces: Namespaces,
     address: Ipv4Addr,
-    link: u32,
+    /// The interface index of the hub's end of the pod's veth pair.
+    link_index: u32,
     removed: AtomicBool,
 }
 
 impl Sandbox {
-    /// A sandbox with this host name, and this address or the next free one of 10.244.0.0/16.
+    /// Creates a sandbox. Without an `address`, it gets the next free one of 10.244.0.0/16.
     ///
     /// # Errors
-    /// [`TargetError::Broken`] when the address is taken or the kernel refuses.
+    /// [`TargetError::Broken`] if the address is taken or the kernel refuses.
     pub async fn create(
         network: &Arc<Network>,
         hostname: &str,
         address: Option<Ipv4Addr>,
     ) -> Result<Arc<Self>, TargetError> {
-        let doing = || format!("making the sandbox {hostname}");
-        let taken = network.take(address).ok_or_else(|| {
-            TargetError::broken(
-                doing(),
-                io::Error::other(
-                    address.map_or("no address is free".into(), |a| format!("{a} is taken")),
-                ),
-            )
-        })?;
-        match Self::tied(network, hostname, taken, address.is_some()).await {
+        let action = format!("making the sandbox {hostname}");
+        let Some(allocated) = network.take(address) else {
+            let reason = match address {
+                Some(address) => format!("{address} is taken"),
+                None => "no address is free".to_owned(),
+            };
+            return Err(TargetError::broken(action, io::Error::other(reason)));
+        };
+
+        let is_fixed_address = address.is_some();
+        match Self::create_at(network, hostname, allocated, is_fixed_address).await {
             Ok(sandbox) => Ok(Arc::new(sandbox)),
             Err(error) => {
-                network.give_back(taken);
-                Err(TargetError::broken(doing(), error))
+                network.give_back(allocated);
+                Err(TargetError::broken(action, error))
             }
         }
     }
 
-    async fn tied(
+    /// Creates the namespaces and connects them to the network at an allocated `address`.
+    async fn create_at(
         network: &Arc<Network>,
         hostname: &str,
         address: Ipv4Addr,
-        is_fixed: bool,
+        is_fixed_address: bool,
     ) -> io::Result<Self> {
-        let (namespaces, netlink) = Namespaces::create(Some(hostname.to_owned()), || {
-            set_sysctls(&[
-                // As container engines: any user may listen on port 80, and ping.
-                ("net/ipv4/ip_unprivileged_port_start", "0"),
-                ("net/ipv6/conf/default/disable_ipv6", "1"),
-            ])?;
-            link::connect()
-        })
-        .await?;
-        if is_fixed {
+        let (namespaces, netlink) =
+            Namespaces::create(Some(hostname.to_owned()), prepare_pod_network).await?;
+
+        if is_fixed_address {
             link::reserve(network.netlink(), address).await?;
         }
         let index = network.next_link();
         link::tie(network.netlink(), &netlink, &namespaces, index, address, Network::NODE).await?;
+
         Ok(Self {
             network: Arc::clone(network),
             namespaces,
             address,
-            link: index,
+            link_index: index,
             removed: AtomicBool::new(false),
         })
     }
 
-    /// The pod's address.
+    /// Returns the pod's address.
     #[must_use]
     pub fn address(&self) -> Ipv4Addr {
         self.address
@@ -93,55 +91,67 @@ impl Sandbox {
     /// Connects from within the pod.
     ///
     /// # Errors
-    /// As `connect`.
+    /// The same as for [`TcpStream::connect`].
     pub async fn dial(&self, to: SocketAddr) -> io::Result<TcpStream> {
         network::dial(&self.namespaces, to).await
     }
 
-    /// Starts a container; returns once its process has become the command.
+    /// Starts a container, and returns once its process runs the command.
     ///
     /// # Errors
-    /// [`StartError`]: what the manifest asks for cannot be run, or our own work failed.
+    /// [`StartError`] if the manifest's container cannot be run, or the runtime itself fails.
     pub async fn start(&self, spec: ContainerSpec) -> Result<Running, StartError> {
         running::start(&self.namespaces, spec).await
     }
 
-    /// Pulls the plug, as when its node loses power: nothing that its processes send while they end
-    /// reaches anybody.
+    /// Disconnects the pod, as when its node loses power. Packets that its processes send while
+    /// they end are lost.
     ///
     /// # Errors
-    /// When the kernel refuses.
+    /// If the kernel refuses.
     pub async fn unplug(&self) -> io::Result<()> {
-        link::unplug(self.network.netlink(), self.link).await
+        link::unplug(self.network.netlink(), self.link_index).await
     }
 
-    /// While it is not reachable, its address is like one that no pod has.
+    /// Adds or removes the route to the pod. Without it, the address behaves like an unused one.
     pub(in crate::targets::local) async fn set_reachable(
         &self,
         is_reachable: bool,
     ) -> io::Result<()> {
         let hub = self.network.netlink();
         if is_reachable {
-            link::route(hub, self.link, self.address, Network::NODE).await
+            link::route(hub, self.link_index, self.address, Network::NODE).await
         } else {
-            link::forget(hub, self.link, self.address).await
+            link::forget(hub, self.link_index, self.address).await
         }
     }
 
-    /// Takes the sandbox off the network; containers are ended by their owner before. The address
-    /// is free again at once, its link and namespaces go a little later.
+    /// Takes the sandbox off the network. The caller must end its containers first.
+    ///
+    /// The address is free again at once. The veth pair and the namespaces are removed later.
     ///
     /// # Errors
-    /// [`TargetError::Broken`] when the kernel refuses.
+    /// [`TargetError::Broken`] if the kernel refuses.
     pub async fn remove(&self) -> Result<(), TargetError> {
         if self.removed.swap(true, Ordering::AcqRel) {
             return Ok(());
         }
-        let result = link::forget(self.network.netlink(), self.link, self.address).await;
+
+        let result = link::forget(self.network.netlink(), self.link_index, self.address).await;
         self.network.give_back(self.address);
         self.network.bury(self.namespaces.clone());
         result.map_err(|error| {
             TargetError::broken(format!("removing the sandbox {}", self.address), error)
         })
     }
+}
+
+/// Configures this thread's new network namespace for a pod, and opens a netlink socket in it.
+fn prepare_pod_network() -> io::Result<rtnetlink::Handle> {
+    set_sysctls(&[
+        // As with container engines, any user may listen on port 80.
+        ("net/ipv4/ip_unprivileged_port_start", "0"),
+        ("net/ipv6/conf/default/disable_ipv6", "1"),
+    ])?;
+    link::connect()
 }

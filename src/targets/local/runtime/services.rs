@@ -1,4 +1,6 @@
-//! Services as packet filter: one table, replaced as a whole in one transaction, so that no packet
+//! Translates Services into nftables rules, as kube-proxy does, and loads rules with `nft`.
+//!
+//! All Services share one table. It is replaced as a whole in one transaction, so that no packet
 //! meets half a change.
 
 use super::{Network, ServiceRule};
@@ -11,109 +13,203 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// ClusterIPs, for packets that no Service takes.
+/// The range of ClusterIPs, and its prefix length. Packets to it that match no Service are refused.
 pub(super) const CLUSTER_IPS: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 96, 0, 0), 12);
 
-/// The whole rule set. New connections meet it; those that are established stay with their
-/// endpoint, as with kube-proxy.
+/// The protocol, address and port at which clients reach a Service.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Frontend {
+    protocol: &'static str,
+    address: Ipv4Addr,
+    port: u16,
+}
+
+/// The parts of the table that depend on the Services with endpoints.
+#[derive(Default)]
+struct ServiceChains {
+    frontends: BTreeSet<Frontend>,
+    /// One chain per Service, which forwards to its endpoints.
+    chains: String,
+    /// The entries of the map from a frontend to its chain.
+    dispatch_entries: Vec<String>,
+    /// `IP . IP` for each endpoint: source and destination of a pod's connection to itself.
+    hairpin_pairs: BTreeSet<String>,
+}
+
+/// Returns the nftables script that replaces all Services. It applies to new connections.
+/// Established ones keep their endpoint, as with kube-proxy.
 ///
-/// * A ClusterIP without endpoints, and one that does not exist, refuses at once.
-/// * It also refuses a pod that it answered by UDP before. Unlike with kube-proxy, a UDP client
+/// * A ClusterIP that has no endpoints or does not exist refuses connections at once.
+/// * It also refuses a pod that it answered over UDP before. Unlike with kube-proxy, a UDP client
 ///   keeps its endpoint if only that one leaves.
-/// * Endpoints are chosen at random, or by the client's address where it is to stay with one.
-/// * The resolver is reached behind its ClusterIP, as the pods of a cluster's name server are.
-/// * A pod that reaches itself through its Service is answered by way of the node, else it would
-///   drop its own address as forged.
+/// * Endpoints are chosen at random, or by the client's address with session affinity.
+/// * The resolver is reached through its ClusterIP, like the pods of a cluster's DNS server.
+/// * A pod that reaches itself through its Service sees the node as the source. It would drop a
+///   packet from its own address as forged.
 /// * A connection to a published port of a Compose container comes from the gateway, as in Docker.
-///   `hosts` are the host's addresses.
+///   `hosts` are the addresses of the Compose host.
 pub(super) fn rules(services: &[ServiceRule], hosts: &[Ipv4Addr], node: Ipv4Addr) -> String {
-    let mut map = Vec::new();
-    let mut chains = String::new();
-    let mut selves = BTreeSet::new();
-    let mut places = BTreeSet::new();
+    let mut service_chains = ServiceChains::default();
     for (number, service) in services.iter().enumerate() {
-        let Some(address) = service.address else { continue };
-        if service.endpoints.is_empty() {
-            continue;
-        }
-        let protocol = if service.udp { "udp" } else { "tcp" };
-        // A second rule for the same place would make nft refuse all of them; the first one stands.
-        if !places.insert((protocol, address, service.port)) {
-            continue;
-        }
-        map.push(format!("{protocol} . {address} . {} : goto s{number}", service.port));
-        selves.extend(service.endpoints.iter().map(|(ip, _)| format!("{ip} . {ip}")));
-        let count = service.endpoints.len();
-        let _ = writeln!(chains, " chain s{number} {{");
-        if let [(ip, port)] = service.endpoints[..] {
-            let _ = writeln!(chains, "  meta l4proto {protocol} dnat to {ip}:{port}");
-        } else {
-            let choice = if service.client_affinity {
-                format!("jhash ip saddr mod {count} seed 0x1")
-            } else {
-                format!("numgen random mod {count}")
-            };
-            let to: Vec<_> = service
-                .endpoints
-                .iter()
-                .enumerate()
-                .map(|(n, (ip, port))| format!("{n} : {ip} . {port}"))
-                .collect();
-            let _ = writeln!(
-                chains,
-                "  meta l4proto {protocol} dnat ip to {choice} map {{ {} }}",
-                to.join(", ")
-            );
-        }
-        let _ = writeln!(chains, " }}");
+        service_chains.add(number, service);
     }
-    let dispatch = if map.is_empty() {
-        String::new()
-    } else {
-        format!("  meta l4proto . ip daddr . th dport vmap {{ {} }}\n", map.join(", "))
-    };
-    let hairpin = if selves.is_empty() {
-        String::new()
-    } else {
-        let selves: Vec<_> = selves.into_iter().collect();
-        format!("  ip saddr . ip daddr {{ {} }} snat to {node}\n", selves.join(", "))
-    };
-    let mut from_host = String::new();
-    for host in hosts.iter().filter(|host| places.iter().any(|(_, address, _)| address == *host)) {
-        let _ = writeln!(from_host, "  ct original ip daddr {host} snat to {HOST_GATEWAY}");
-    }
-    let (network, prefix) = CLUSTER_IPS;
-    // Asking for the state also keeps connection tracking switched on when no Service has
-    // endpoints, without which established connections would lose their endpoint.
-    let refuse = format!(
-        "  ip daddr != {network}/{prefix} accept\n  ct state != new accept\n  meta l4proto tcp \
-         reject with tcp reset\n  reject with icmp type port-unreachable\n"
-    );
-    let (resolver, name_server) = (Network::RESOLVER, Network::NAME_SERVER);
-    let names = format!("  ip daddr {resolver} dnat to {name_server}\n");
-    let served = places.iter().filter(|(protocol, ..)| *protocol == "udp");
-    let served: Vec<_> = served
-        .map(|(_, address, port)| format!("  ip daddr {address} udp dport {port} accept\n"))
-        .collect();
-    // Before addresses are translated, since the kernel remembers the endpoint of each UDP client's
-    // port.
-    let datagrams = format!(
-        "{}  ip daddr {network}/{prefix} ip daddr != {resolver} meta l4proto udp reject\n",
-        served.concat()
-    );
+
+    let chains = &service_chains.chains;
+    let dispatch = service_chains.dispatch_rule();
+    let filter_udp = service_chains.udp_filter_rules();
+    let from_host = service_chains.host_source_rules(hosts);
+    let hairpin = service_chains.hairpin_rule(node);
+    let to_resolver =
+        format!("  ip daddr {} dnat to {}\n", Network::RESOLVER, Network::NAME_SERVER);
+    let refuse = refusal_rules();
+
     format!(
-        "table ip services\ndelete table ip services\ntable ip services {{\n{chains} chain \
-         dispatch {{\n{dispatch} }}\n chain refuse_datagrams {{\n  type filter hook prerouting \
-         priority -150\n{datagrams} }}\n chain prerouting {{\n  type nat hook prerouting priority \
-         -100\n  jump dispatch\n{names} }}\n chain output {{\n  type nat hook output priority \
-         -100\n  jump dispatch\n{names} }}\n chain postrouting {{\n  type nat hook postrouting \
-         priority 100\n{from_host}{hairpin} }}\n chain refuse_forwarded {{\n  type filter hook \
-         prerouting priority 0\n{refuse} }}\n chain refuse_own {{\n  type filter hook output \
-         priority 0\n{refuse} }}\n}}\n"
+        "table ip services\n\
+         delete table ip services\n\
+         table ip services {{\n\
+         {chains} \
+         chain dispatch {{\n\
+           {dispatch} \
+         }}\n \
+         chain refuse_datagrams {{\n  \
+           type filter hook prerouting priority -150\n\
+           {filter_udp} \
+         }}\n \
+         chain prerouting {{\n  \
+           type nat hook prerouting priority -100\n  \
+           jump dispatch\n\
+           {to_resolver} \
+         }}\n \
+         chain output {{\n  \
+           type nat hook output priority -100\n  \
+           jump dispatch\n\
+           {to_resolver} \
+         }}\n \
+         chain postrouting {{\n  \
+           type nat hook postrouting priority 100\n\
+           {from_host}{hairpin} \
+         }}\n \
+         chain refuse_forwarded {{\n  \
+           type filter hook prerouting priority 0\n\
+           {refuse} \
+         }}\n \
+         chain refuse_own {{\n  \
+           type filter hook output priority 0\n\
+           {refuse} \
+         }}\n\
+         }}\n"
     )
 }
 
-/// Loads rules into the network namespace of this thread; blocks for some milliseconds.
+impl ServiceChains {
+    /// Adds the chain `s<number>` for a Service, unless it is headless or has no endpoints.
+    fn add(&mut self, number: usize, service: &ServiceRule) {
+        let Some(address) = service.address else { return };
+        if service.endpoints.is_empty() {
+            return;
+        }
+
+        let protocol = if service.udp { "udp" } else { "tcp" };
+        let port = service.port;
+        // With two rules for one frontend, nft would reject the whole table. The first one wins.
+        if !self.frontends.insert(Frontend { protocol, address, port }) {
+            return;
+        }
+
+        self.dispatch_entries.push(format!("{protocol} . {address} . {port} : goto s{number}"));
+        for (ip, _) in &service.endpoints {
+            self.hairpin_pairs.insert(format!("{ip} . {ip}"));
+        }
+
+        let _ = writeln!(self.chains, " chain s{number} {{");
+        let _ = writeln!(self.chains, "{}", forwarding_rule(service, protocol));
+        let _ = writeln!(self.chains, " }}");
+    }
+
+    /// Returns the rule that sends a packet to the chain of its Service.
+    fn dispatch_rule(&self) -> String {
+        if self.dispatch_entries.is_empty() {
+            return String::new();
+        }
+        let entries = self.dispatch_entries.join(", ");
+        format!("  meta l4proto . ip daddr . th dport vmap {{ {entries} }}\n")
+    }
+
+    /// Returns the rule that makes the node the source of a pod's connection to itself.
+    fn hairpin_rule(&self, node: Ipv4Addr) -> String {
+        if self.hairpin_pairs.is_empty() {
+            return String::new();
+        }
+        let pairs: Vec<&str> = self.hairpin_pairs.iter().map(String::as_str).collect();
+        format!("  ip saddr . ip daddr {{ {} }} snat to {node}\n", pairs.join(", "))
+    }
+
+    /// Returns the rules that make the gateway the source of connections to published ports.
+    fn host_source_rules(&self, hosts: &[Ipv4Addr]) -> String {
+        let mut rules = String::new();
+        for host in hosts {
+            if self.frontends.iter().any(|frontend| frontend.address == *host) {
+                let _ = writeln!(rules, "  ct original ip daddr {host} snat to {HOST_GATEWAY}");
+            }
+        }
+        rules
+    }
+
+    /// Returns the rules that refuse UDP packets to a ClusterIP and port without endpoints.
+    ///
+    /// They must run before addresses are translated, because the kernel remembers the endpoint for
+    /// each UDP client's port.
+    fn udp_filter_rules(&self) -> String {
+        let mut accept = String::new();
+        for &Frontend { protocol, address, port } in &self.frontends {
+            if protocol == "udp" {
+                let _ = writeln!(accept, "  ip daddr {address} udp dport {port} accept");
+            }
+        }
+
+        let (range, prefix) = CLUSTER_IPS;
+        let resolver = Network::RESOLVER;
+        format!(
+            "{accept}  ip daddr {range}/{prefix} ip daddr != {resolver} meta l4proto udp reject\n"
+        )
+    }
+}
+
+/// Returns the rule that forwards a connection to one of the Service's endpoints.
+fn forwarding_rule(service: &ServiceRule, protocol: &str) -> String {
+    if let [(ip, port)] = service.endpoints[..] {
+        return format!("  meta l4proto {protocol} dnat to {ip}:{port}");
+    }
+
+    let count = service.endpoints.len();
+    let choice = if service.client_affinity {
+        format!("jhash ip saddr mod {count} seed 0x1")
+    } else {
+        format!("numgen random mod {count}")
+    };
+    let endpoints: Vec<_> = service
+        .endpoints
+        .iter()
+        .enumerate()
+        .map(|(index, (ip, port))| format!("{index} : {ip} . {port}"))
+        .collect();
+    format!("  meta l4proto {protocol} dnat ip to {choice} map {{ {} }}", endpoints.join(", "))
+}
+
+/// Returns the rules that refuse a new connection to a ClusterIP that no Service has translated.
+fn refusal_rules() -> String {
+    let (range, prefix) = CLUSTER_IPS;
+    // Matching on `ct state` also keeps connection tracking on when no Service has endpoints.
+    // Without tracking, established connections would lose their endpoint.
+    format!(
+        "  ip daddr != {range}/{prefix} accept\n  \
+           ct state != new accept\n  \
+           meta l4proto tcp reject with tcp reset\n  \
+           reject with icmp type port-unreachable\n"
+    )
+}
+
+/// Loads rules into the network namespace of this thread. Blocks for a few milliseconds.
 pub(super) fn load(rules: &str) -> io::Result<()> {
     let program = super::facts::nft()
         .ok_or_else(|| io::Error::other("nft is not installed (package nftables)"))?;
@@ -126,14 +222,13 @@ pub(super) fn load(rules: &str) -> io::Result<()> {
     if let Some(mut stdin) = nft.stdin.take() {
         stdin.write_all(rules.as_bytes())?;
     }
+
     let output = nft.wait_with_output()?;
     if output.status.success() {
         return Ok(());
     }
-    Err(io::Error::other(format!(
-        "nft refuses the rules: {}",
-        String::from_utf8_lossy(&output.stderr).trim()
-    )))
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    Err(io::Error::other(format!("nft refuses the rules: {}", stderr.trim())))
 }
 
 #[cfg(test)]

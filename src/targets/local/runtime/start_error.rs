@@ -1,10 +1,10 @@
-//! Why a container was not started.
+//! The error for a container that could not be started.
 
 use serde::{Deserialize, Serialize};
 use std::io;
 
-/// Why a container was not started. The first three are the manifest's doing, as a kubelet says
-/// `RunContainerError`.
+/// Why a container was not started. The manifest causes the first three variants, which a
+/// kubelet reports as `RunContainerError`.
 #[derive(Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum StartError {
     /// There is no such program in the container; 127 in a shell.
@@ -13,17 +13,17 @@ pub enum StartError {
     /// The program may not be run by this user; 126 in a shell.
     #[error("{0}")]
     NotPermitted(String),
-    /// Something else in the specification cannot be had: a user that does not exist here, a file
-    /// where a directory should be.
+    /// The specification cannot be met for another reason, such as a user that does not exist
+    /// here, or a file where a directory should be.
     #[error("{0}")]
     Impossible(String),
-    /// Our own work failed.
+    /// The runtime itself failed.
     #[error("starting the container: {0}")]
     Failed(String),
 }
 
 impl StartError {
-    /// The exit code of the process that should have become the command.
+    /// Returns the exit code of the process that failed to run the command.
     #[must_use]
     pub fn code(&self) -> u8 {
         match self {

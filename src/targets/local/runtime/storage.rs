@@ -1,4 +1,6 @@
-//! Directories of volumes, on the disk of the run directory; they outlive pods and go with the run.
+//! Creates and removes the directories that back volumes.
+//!
+//! They are in the run directory, so they outlive pods and are removed when the run ends.
 
 use super::super::this_node;
 use crate::targets::{TargetError, Volume};
@@ -14,13 +16,19 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-/// The directory of a volume, made at the first call, owned by root: 0755 is what a provisioner
-/// makes, 0777 an `emptyDir`.
+/// The mode bits that `fsGroup` adds to a directory: setgid, and full access for owner and group.
+const FS_GROUP_DIRECTORY_BITS: u32 = 0o2770;
+/// The mode bits that `fsGroup` adds to a file: read and write for owner and group.
+const FS_GROUP_FILE_BITS: u32 = 0o660;
+
+/// Returns the directory of a volume. The first call creates it, owned by root.
+///
+/// A provisioner's volume has the mode 0755, and an `emptyDir` has 0777.
 ///
 /// # Errors
-/// When the name would lead elsewhere, or the disk refuses.
+/// If the name points outside the volumes' directory, or the directory cannot be created.
 pub fn directory(name: &str, mode: u32) -> io::Result<PathBuf> {
-    let path = place(name)?;
+    let path = volume_path(name)?;
     if !path.exists() {
         DirBuilder::new().recursive(true).mode(0o755).create(&path)?;
         fs::set_permissions(&path, Permissions::from_mode(mode))?;
@@ -28,16 +36,22 @@ pub fn directory(name: &str, mode: u32) -> io::Result<PathBuf> {
     Ok(path)
 }
 
-/// A volume in memory, as `emptyDir` with `medium: Memory`, made at the first call; `bytes` is its
-/// `sizeLimit`. What a container writes there counts as its memory.
+/// Returns the directory of a tmpfs volume, like an `emptyDir` with `medium: Memory`. The first
+/// call creates it.
+///
+/// `bytes` is its `sizeLimit`. Data that a container writes there counts as the container's memory.
 ///
 /// # Errors
-/// When the name would lead elsewhere, or the kernel refuses.
+/// If the name points outside the volumes' directory, or the mount fails.
 pub fn memory(name: &str, mode: u32, bytes: Option<u64>) -> io::Result<PathBuf> {
-    let path = place(name)?;
+    let path = volume_path(name)?;
     if !path.exists() {
         directory(name, mode)?;
-        let size = bytes.map_or_else(String::new, |bytes| format!(",size={bytes}"));
+
+        let size = match bytes {
+            Some(bytes) => format!(",size={bytes}"),
+            None => String::new(),
+        };
         let options = format!("mode={mode:o}{size}");
         mount(
             Some("tmpfs"),
@@ -50,20 +64,25 @@ pub fn memory(name: &str, mode: u32, bytes: Option<u64>) -> io::Result<PathBuf> 
     Ok(path)
 }
 
-/// A volume that [`memory`] made.
+/// The mount point of a volume that [`memory`] created.
 pub(in crate::targets::local) struct InMemory(PathBuf);
 
 impl InMemory {
-    /// The one that holds this path, if any does.
+    /// Returns the tmpfs volume that contains `path`, if there is one.
     pub(in crate::targets::local) fn around(path: &Path) -> Option<Self> {
-        let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
         let volumes = this_node::run_directory().join("volumes");
-        let mut above =
-            path.ancestors().take_while(|above| above.starts_with(&volumes) && *above != volumes);
-        above
-            .find(|above| above.parent().is_some_and(|parent| device(parent) != device(above)))
-            .map(|top| Self(top.to_owned()))
+        let mount_point = path
+            .ancestors()
+            .take_while(|ancestor| ancestor.starts_with(&volumes) && *ancestor != volumes)
+            .find(|ancestor| is_mount_point(ancestor))?;
+        Some(Self(mount_point.to_owned()))
     }
+}
+
+/// Whether `path` is on another device than its parent.
+fn is_mount_point(path: &Path) -> bool {
+    let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
+    path.parent().is_some_and(|parent| device(parent) != device(path))
 }
 
 impl Volume for InMemory {
@@ -78,13 +97,10 @@ impl Volume for InMemory {
             // A size of 0 means no limit.
             let size = bytes.max(self.used()?).max(1);
             let flags = MsFlags::MS_REMOUNT | MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-            match mount(
-                None::<&str>,
-                &self.0,
-                None::<&str>,
-                flags,
-                Some(format!("size={size}").as_str()),
-            ) {
+            let options = format!("size={size}");
+
+            match mount(None::<&str>, &self.0, None::<&str>, flags, Some(options.as_str())) {
+                // The content has outgrown `size` since it was measured: try again.
                 Err(Errno::EINVAL) if self.used()? > size => {}
                 resized => {
                     return resized
@@ -95,31 +111,40 @@ impl Volume for InMemory {
     }
 }
 
-/// Removes a directory below which [`memory`] has made volumes.
+/// Removes a directory, and first unmounts the volumes that [`memory`] created below it.
 pub(in crate::targets::local) fn remove_with_mounts(name: &str) -> io::Result<()> {
-    let path = place(name)?;
-    for entry in fs::read_dir(&path).into_iter().flatten() {
+    let path = volume_path(name)?;
+    let Ok(entries) = fs::read_dir(&path) else { return remove(name) };
+
+    for entry in entries {
         let entry = entry?;
-        let below = format!("{name}/{}", entry.file_name().to_string_lossy());
-        if entry.file_type()?.is_dir() {
-            let is_mount = entry.metadata()?.dev() != fs::metadata(&path)?.dev();
-            if is_mount { remove(&below) } else { remove_with_mounts(&below) }?;
+        if !entry.file_type()?.is_dir() {
+            continue;
+        }
+
+        let child_name = format!("{name}/{}", entry.file_name().to_string_lossy());
+        let is_mount = entry.metadata()?.dev() != fs::metadata(&path)?.dev();
+        if is_mount {
+            remove(&child_name)?;
+        } else {
+            remove_with_mounts(&child_name)?;
         }
     }
     remove(name)
 }
 
-/// Removes a volume with everything in it; one that is not there is no error.
+/// Removes a volume with everything in it. A missing volume is not an error.
 ///
 /// # Errors
-/// When the name would lead elsewhere, or the disk refuses.
+/// If the name points outside the volumes' directory, or the volume cannot be removed.
 pub fn remove(name: &str) -> io::Result<()> {
-    let path = place(name)?;
+    let path = volume_path(name)?;
     match umount2(&path, MntFlags::MNT_DETACH) {
-        // It is no mount, or not there.
+        // The errors mean that the path is not a mount point, or does not exist.
         Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => {}
         Err(error) => return Err(error.into()),
     }
+
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
@@ -129,16 +154,18 @@ pub fn remove(name: &str) -> io::Result<()> {
 /// Gives a whole tree to a group and lets that group write, as `fsGroup` asks.
 ///
 /// # Errors
-/// When the disk refuses, or the group does not exist here.
+/// If a file cannot be changed, or the group does not exist here.
 pub fn give_to_group(path: &Path, gid: u32) -> io::Result<()> {
     let metadata = fs::symlink_metadata(path)?;
     if metadata.is_symlink() {
         return Ok(());
     }
+
     chown(path, None, Some(gid))?;
     let mode = metadata.permissions().mode();
-    let wider = if metadata.is_dir() { mode | 0o2770 } else { mode | 0o660 };
-    fs::set_permissions(path, Permissions::from_mode(wider))?;
+    let added_bits = if metadata.is_dir() { FS_GROUP_DIRECTORY_BITS } else { FS_GROUP_FILE_BITS };
+    fs::set_permissions(path, Permissions::from_mode(mode | added_bits))?;
+
     if metadata.is_dir() {
         for entry in fs::read_dir(path)? {
             give_to_group(&entry?.path(), gid)?;
@@ -147,10 +174,11 @@ pub fn give_to_group(path: &Path, gid: u32) -> io::Result<()> {
     Ok(())
 }
 
-fn place(name: &str) -> io::Result<PathBuf> {
-    let plain = !name.is_empty()
+/// Returns the path of a volume. Rejects a name that could point outside the volumes' directory.
+fn volume_path(name: &str) -> io::Result<PathBuf> {
+    let is_valid = !name.is_empty()
         && Path::new(name).components().all(|component| matches!(component, Component::Normal(_)));
-    if !plain {
+    if !is_valid {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
             format!("{name:?} is no name of a volume"),

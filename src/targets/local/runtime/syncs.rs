@@ -1,8 +1,10 @@
-//! The hidden role `__syncs VOLUME PID…`: traces processes, notes how long each file was at its
-//! last sync, and cuts it back to that length when they have all ended. It is a process of its own,
-//! because a tracer waits for any child.
+//! The hidden subcommand `__syncs VOLUME PID…`, which simulates the data loss of a power failure.
 //!
-//! What the volume holds at the start counts as synced. Renames, deletions and overwrites are never
+//! It traces the processes with ptrace and notes how long each file was at its last sync. When all
+//! processes have ended, it truncates each file to that length. It is a process of its own, because
+//! a tracer waits for any child.
+//!
+//! The volume's content at the start counts as synced. Renames, deletions and overwrites are never
 //! undone. Once standard input is closed, a thread that begins a sync stays stopped.
 
 use nix::{
@@ -19,193 +21,270 @@ use std::{
     collections::{HashMap, HashSet},
     env,
     ffi::OsString,
-    fs::{self, File},
+    fs::{self, File, Metadata},
     io::{self, Write as _},
     os::unix::fs::{MetadataExt as _, OpenOptionsExt as _},
     path::{Path, PathBuf},
     process::ExitCode,
 };
 
-/// The hidden argument. Without a volume, the role only tries whether tracing is allowed.
+/// The hidden subcommand. Without a volume, it only tests whether tracing is allowed.
 pub(in crate::targets::local) const SYNCS: &str = "__syncs";
 
-/// One line of output.
+/// One JSON line of the tracer's output.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Report {
+    /// All processes are traced.
     Attached,
     SyncBegan,
     SyncEnded,
+    /// A thread is kept stopped at the start of a sync.
     SyncHeld,
+    /// All processes have ended, and this many unsynced bytes were discarded.
     Dropped(u64),
     Failed(String),
 }
 
-/// Lengths by device and inode, so that they follow a rename. Each file is held open, so that no
-/// new file gets its inode.
-type Lengths = HashMap<(u64, u64), (File, u64)>;
+/// Identifies a file even after a rename.
+#[derive(PartialEq, Eq, Hash)]
+struct InodeId {
+    device: u64,
+    inode: u64,
+}
 
+impl InodeId {
+    fn new(metadata: &Metadata) -> Self {
+        Self { device: metadata.dev(), inode: metadata.ino() }
+    }
+}
+
+struct TrackedFile {
+    length: u64,
+    /// Keeps the inode in use, so that no new file gets its number.
+    _handle: File,
+}
+
+/// The lengths of files at one moment.
+type FileLengths = HashMap<InodeId, TrackedFile>;
+
+/// The registers of a thread that is stopped at the entry or the exit of a system call.
+struct SystemCall {
+    number: i64,
+    /// Valid at the entry.
+    first_argument: u64,
+    /// Valid at the exit.
+    result: u64,
+}
+
+/// The entry point of [`SYNCS`].
 pub(in crate::targets::local) fn main(volume: &str, pids: &[OsString]) -> ExitCode {
-    let result = if volume.is_empty() {
-        ptrace::traceme().map(|()| 0).map_err(Into::into)
+    let dropped_bytes = if volume.is_empty() {
+        ptrace::traceme().map(|()| 0).map_err(io::Error::from)
     } else {
         trace(volume, pids)
     };
-    match report(&result.map_or_else(|error| Report::Failed(error.to_string()), Report::Dropped)) {
+    let last_report = match dropped_bytes {
+        Ok(bytes) => Report::Dropped(bytes),
+        Err(error) => Report::Failed(error.to_string()),
+    };
+
+    match print_report(&last_report) {
         Ok(()) => ExitCode::SUCCESS,
         Err(_) => ExitCode::FAILURE,
     }
 }
 
-fn report(report: &Report) -> io::Result<()> {
+fn print_report(report: &Report) -> io::Result<()> {
     writeln!(io::stdout(), "{}", serde_json::to_string(report)?)
 }
 
+/// Traces the processes until they have ended, and returns how many bytes it then discarded.
 #[expect(
     clippy::disallowed_methods,
     reason = "the tracer is a process of its own, which holds on to the volume in this way"
 )]
 fn trace(volume: &str, pids: &[OsString]) -> io::Result<u64> {
-    // A container may replace a part of the path by a link.
+    // From here on the volume is `.`, because a container may replace a part of its path by a link.
     env::set_current_dir(volume)?;
+
     let mut threads = HashSet::new();
     for pid in pids {
-        while attach(&Path::new("/proc").join(pid).join("task"), &mut threads)? {}
+        let task_directory = Path::new("/proc").join(pid).join("task");
+        // Repeat, because a thread may start another one before it is attached.
+        while attach_new_threads(&task_directory, &mut threads)? {}
     }
-    let mut synced = lengths(&files(Path::new("."))?)?;
-    report(&Report::Attached)?;
-    follow(&mut synced)?;
-    truncate(Path::new("."), &synced)
+    let mut synced = current_lengths(&regular_files(Path::new("."))?)?;
+    print_report(&Report::Attached)?;
+
+    track_syncs(&mut synced)?;
+    discard_unsynced(Path::new("."), &synced)
 }
 
-/// Attaches to the threads that are new, and returns whether there were any. The kernel attaches
-/// later threads and children.
-fn attach(tasks: &Path, known: &mut HashSet<Pid>) -> io::Result<bool> {
+/// Attaches to the threads that are not `known` yet, and returns whether there were any. The kernel
+/// attaches the threads and children that they start later.
+fn attach_new_threads(task_directory: &Path, known: &mut HashSet<Pid>) -> io::Result<bool> {
     let options = Options::PTRACE_O_TRACECLONE
         | Options::PTRACE_O_TRACEFORK
         | Options::PTRACE_O_TRACEVFORK
         | Options::PTRACE_O_TRACESYSGOOD;
-    let before = known.len();
-    // A probe's process may have ended.
-    for task in fs::read_dir(tasks).into_iter().flatten().flatten() {
-        let thread =
-            Pid::from_raw(task.file_name().to_string_lossy().parse().map_err(io::Error::other)?);
+    // The process may have ended, for example if it was a probe.
+    let Ok(tasks) = fs::read_dir(task_directory) else { return Ok(false) };
+
+    let known_before = known.len();
+    for task in tasks.flatten() {
+        let thread_id: i32 =
+            task.file_name().to_string_lossy().parse().map_err(io::Error::other)?;
+        let thread = Pid::from_raw(thread_id);
         if !known.insert(thread) {
             continue;
         }
-        let is_done = || {
-            let status = fs::read_to_string(task.path().join("status")).unwrap_or_default();
-            status.is_empty()
-                || status.contains("(zombie)")
-                || status.contains(&format!("TracerPid:\t{}\n", std::process::id()))
-        };
-        match ptrace::seize(thread, options).and_then(|()| ptrace::interrupt(thread)) {
-            Err(Errno::EPERM) if is_done() => {}
-            attached => drop(unless_gone(attached)?),
+
+        let attached = ptrace::seize(thread, options).and_then(|()| ptrace::interrupt(thread));
+        if attached == Err(Errno::EPERM) && has_ended_or_is_attached(&task.path()) {
+            continue;
         }
+        unless_gone(attached)?;
     }
-    Ok(known.len() > before)
+    Ok(known.len() > known_before)
 }
 
-/// Runs until no thread is left. A sync covers what was written when it began, and counts once it
-/// has succeeded.
-fn follow(synced: &mut Lengths) -> io::Result<()> {
-    let mut under_way = HashMap::<Pid, Lengths>::new();
-    let input =
+/// Whether the thread with this `/proc` directory has ended, or is traced by this process already.
+fn has_ended_or_is_attached(thread_directory: &Path) -> bool {
+    let status = fs::read_to_string(thread_directory.join("status")).unwrap_or_default();
+    let has_ended = status.is_empty() || status.contains("(zombie)");
+    has_ended || status.contains(&format!("TracerPid:\t{}\n", std::process::id()))
+}
+
+/// Updates `synced` after each successful sync, until no traced thread is left.
+///
+/// A sync covers the data that had been written when it began.
+fn track_syncs(synced: &mut FileLengths) -> io::Result<()> {
+    let mut syncs_in_progress = HashMap::<Pid, FileLengths>::new();
+    // This thread finishes when standard input is closed.
+    let stdin_reader =
         std::thread::Builder::new().spawn(|| io::copy(&mut io::stdin(), &mut io::sink()))?;
+
     loop {
-        let (thread, signal) = match waitpid(None, Some(WaitPidFlag::__WALL)) {
-            Ok(WaitStatus::PtraceSyscall(thread)) => {
-                let Some((call, descriptor, result)) = unless_gone(system_call(thread))? else {
-                    continue;
-                };
-                if let Some(covered) = under_way.remove(&thread) {
-                    synced.extend(covered.into_iter().filter(|_| result == 0));
-                    report(&Report::SyncEnded)?;
-                } else if let Some(paths) = synced_by(thread, call, descriptor)? {
-                    if input.is_finished() {
-                        report(&Report::SyncHeld)?;
-                        continue;
-                    }
-                    under_way.insert(thread, lengths(&paths)?);
-                    report(&Report::SyncBegan)?;
-                }
-                (thread, None)
+        let Some(thread) = wait_for_system_call()? else { return Ok(()) };
+        let Some(call) = unless_gone(read_system_call(thread))? else { continue };
+
+        if let Some(covered) = syncs_in_progress.remove(&thread) {
+            if call.result == 0 {
+                synced.extend(covered);
             }
-            Ok(WaitStatus::PtraceEvent(thread, ..)) => (thread, None),
-            Ok(WaitStatus::Stopped(thread, signal)) => (thread, Some(signal)),
-            Ok(_) => continue,
-            Err(Errno::ECHILD) => return Ok(()),
-            Err(error) => return Err(error.into()),
-        };
-        unless_gone(ptrace::syscall(thread, signal))?;
+            print_report(&Report::SyncEnded)?;
+        } else if let Some(paths) = files_synced_by(thread, &call)? {
+            if stdin_reader.is_finished() {
+                // Hold the sync by never resuming the thread.
+                print_report(&Report::SyncHeld)?;
+                continue;
+            }
+            syncs_in_progress.insert(thread, current_lengths(&paths)?);
+            print_report(&Report::SyncBegan)?;
+        }
+
+        unless_gone(ptrace::syscall(thread, None))?;
     }
 }
 
-fn synced_by(thread: Pid, call: i64, descriptor: u64) -> io::Result<Option<Vec<PathBuf>>> {
-    Ok(match call {
-        libc::SYS_fsync | libc::SYS_fdatasync => {
-            Some(vec![format!("/proc/{thread}/fd/{descriptor}").into()])
+/// Waits until a thread stops at the entry or exit of a system call, and resumes threads that stop
+/// for other reasons. Returns `None` when no traced thread is left.
+fn wait_for_system_call() -> io::Result<Option<Pid>> {
+    loop {
+        match waitpid(None, Some(WaitPidFlag::__WALL)) {
+            Ok(WaitStatus::PtraceSyscall(thread)) => return Ok(Some(thread)),
+            Ok(WaitStatus::PtraceEvent(thread, ..)) => {
+                unless_gone(ptrace::syscall(thread, None))?;
+            }
+            Ok(WaitStatus::Stopped(thread, signal)) => {
+                unless_gone(ptrace::syscall(thread, Some(signal)))?;
+            }
+            Ok(_) => {}
+            Err(Errno::ECHILD) => return Ok(None),
+            Err(error) => return Err(error.into()),
         }
-        libc::SYS_sync | libc::SYS_syncfs => Some(files(Path::new("."))?),
-        _ => None,
+    }
+}
+
+/// Returns the files that a system call syncs, or `None` if the call is not a sync.
+fn files_synced_by(thread: Pid, call: &SystemCall) -> io::Result<Option<Vec<PathBuf>>> {
+    match call.number {
+        libc::SYS_fsync | libc::SYS_fdatasync => {
+            let descriptor = call.first_argument;
+            Ok(Some(vec![format!("/proc/{thread}/fd/{descriptor}").into()]))
+        }
+        libc::SYS_sync | libc::SYS_syncfs => Ok(Some(regular_files(Path::new("."))?)),
+        _ => Ok(None),
+    }
+}
+
+#[cfg(target_arch = "x86_64")]
+fn read_system_call(thread: Pid) -> nix::Result<SystemCall> {
+    let registers = ptrace::getregs(thread)?;
+    Ok(SystemCall {
+        number: registers.orig_rax.cast_signed(),
+        first_argument: registers.rdi,
+        result: registers.rax,
     })
 }
 
-/// The number of the system call, its first argument on the way in, and its result on the way out.
-fn system_call(thread: Pid) -> nix::Result<(i64, u64, u64)> {
+#[cfg(target_arch = "aarch64")]
+fn read_system_call(thread: Pid) -> nix::Result<SystemCall> {
     let registers = ptrace::getregs(thread)?;
-    #[cfg(target_arch = "x86_64")]
-    return Ok((registers.orig_rax.cast_signed(), registers.rdi, registers.rax));
-    #[cfg(target_arch = "aarch64")]
-    return Ok((registers.regs[8].cast_signed(), registers.regs[0], registers.regs[0]));
+    Ok(SystemCall {
+        number: registers.regs[8].cast_signed(),
+        first_argument: registers.regs[0],
+        result: registers.regs[0],
+    })
 }
 
-/// Drops what no sync covered, and returns its size.
-fn truncate(volume: &Path, synced: &Lengths) -> io::Result<u64> {
-    let mut dropped = 0;
-    for path in files(volume)? {
-        let now = fs::symlink_metadata(&path)?;
-        let kept = synced.get(&(now.dev(), now.ino())).map_or(0, |(_, length)| *length);
-        if kept < now.len() {
-            File::options()
-                .write(true)
-                .custom_flags(libc::O_NOFOLLOW)
-                .open(&path)?
-                .set_len(kept)?;
-            dropped += now.len() - kept;
+/// Truncates each file of the volume to its synced length, and returns the number of bytes lost.
+fn discard_unsynced(volume: &Path, synced: &FileLengths) -> io::Result<u64> {
+    let mut dropped_bytes = 0;
+    for path in regular_files(volume)? {
+        let metadata = fs::symlink_metadata(&path)?;
+        let synced_length = synced.get(&InodeId::new(&metadata)).map_or(0, |file| file.length);
+        if synced_length < metadata.len() {
+            let file = File::options().write(true).custom_flags(libc::O_NOFOLLOW).open(&path)?;
+            file.set_len(synced_length)?;
+            dropped_bytes += metadata.len() - synced_length;
         }
     }
-    Ok(dropped)
+    Ok(dropped_bytes)
 }
 
-fn lengths(paths: &[PathBuf]) -> io::Result<Lengths> {
-    let mut found = Lengths::new();
+/// Returns the lengths of the regular files among `paths`. Skips files that have disappeared.
+fn current_lengths(paths: &[PathBuf]) -> io::Result<FileLengths> {
+    let mut lengths = FileLengths::new();
     for path in paths.iter().filter(|path| path.is_file()) {
         let file = match File::open(path) {
+            Ok(file) => file,
             Err(_) if !path.exists() => continue,
-            opened => opened?,
+            Err(error) => return Err(error),
         };
-        let now = file.metadata()?;
-        found.insert((now.dev(), now.ino()), (file, now.len()));
+        let metadata = file.metadata()?;
+        let tracked = TrackedFile { length: metadata.len(), _handle: file };
+        lengths.insert(InodeId::new(&metadata), tracked);
     }
-    Ok(found)
+    Ok(lengths)
 }
 
-/// The regular files below a directory. Links are not followed.
-fn files(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut found = Vec::new();
+/// Returns the regular files below a directory. Links are not followed.
+fn regular_files(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        match entry.file_type()? {
-            kind if kind.is_dir() => found.extend(files(&entry.path())?),
-            kind if kind.is_file() => found.push(entry.path()),
-            _ => {}
+        let file_type = entry.file_type()?;
+        if file_type.is_dir() {
+            files.extend(regular_files(&entry.path())?);
+        } else if file_type.is_file() {
+            files.push(entry.path());
         }
     }
-    Ok(found)
+    Ok(files)
 }
 
-/// A thread may be killed at any moment.
+/// Turns the error "no such process" into `None`, because a thread may be killed at any moment.
 fn unless_gone<T>(result: nix::Result<T>) -> nix::Result<Option<T>> {
     match result {
         Err(Errno::ESRCH) => Ok(None),
@@ -222,13 +301,13 @@ mod tests {
         let (volume, outside) = (tempfile::tempdir()?, tempfile::tempdir()?);
         let at = |name: &str| volume.path().join(name);
         fs::write(at("temp"), "synced")?;
-        let synced = lengths(&files(volume.path())?)?;
+        let synced = current_lengths(&regular_files(volume.path())?)?;
         fs::rename(at("temp"), at("log"))?;
         fs::write(at("log"), "synced and more")?;
         fs::write(at("new"), "new")?;
         fs::write(outside.path().join("other"), "other")?;
         std::os::unix::fs::symlink(outside.path(), at("link"))?;
-        assert_eq!(truncate(volume.path(), &synced)?, 12);
+        assert_eq!(discard_unsynced(volume.path(), &synced)?, 12);
         assert_eq!(
             ["log", "new", "link/other"]
                 .map(|name| fs::read_to_string(at(name)).unwrap_or_default()),

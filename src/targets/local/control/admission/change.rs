@@ -1,4 +1,7 @@
-//! Which fields may not change once they are there.
+//! Refuses updates that change an immutable field.
+//!
+//! Each rule builds its own refusal. The differential test tracks refusals by source line, and
+//! checks that the real API server confirms each of them.
 
 use super::{
     super::{
@@ -11,7 +14,7 @@ use crate::manifest::{ObjectKey, Quantity};
 use serde_json::{Value, json};
 
 /// Fields of a StatefulSet's spec that may change.
-const STATEFUL_SET: &[&str] = &[
+const MUTABLE_STATEFUL_SET_FIELDS: &[&str] = &[
     "replicas",
     "ordinals",
     "template",
@@ -21,202 +24,257 @@ const STATEFUL_SET: &[&str] = &[
     "minReadySeconds",
 ];
 
-/// Fields whose empty value differs from none.
+/// Fields for which an empty value differs from a missing one.
 const SET_WHEN_EMPTY: &[&str] = &["storageClassName", "affinity"];
 
-/// Refuses a change that the API server would refuse.
+/// Refuses an update that the API server would refuse.
 pub(in super::super) fn check(before: &Value, after: &Value, store: &Store) -> Result<(), Refusal> {
-    let changed = |fields: &[&'static str]| {
-        fields.iter().copied().find(|at| {
-            !same(
-                before.pointer(at).unwrap_or(&Value::Null),
-                after.pointer(at).unwrap_or(&Value::Null),
-            )
-        })
-    };
-    let immutable = |at: &str| {
-        format!("Invalid value: {}: field is immutable", after.pointer(at).unwrap_or(&Value::Null))
-    };
-    let refusal = match text(after, "/kind") {
-        "Deployment" | "ReplicaSet" | "DaemonSet" => {
-            changed(&["/spec/selector"]).map(|at| invalid(after, at, immutable(at)))
-        }
-        "Job" => {
-            let completions = || {
-                changed(&["/spec/completions"])
-                    .filter(|_| text(after, "/spec/completionMode") != "Indexed")
-            };
-            changed(&["/spec/selector", "/spec/template"])
-                .or_else(completions)
-                .map(|at| invalid(after, at, immutable(at)))
-        }
-        "StatefulSet" => return stateful_set(before, after),
-        "Service"
-            if [before, after]
-                .iter()
-                .all(|service| !text(service, "/spec/clusterIP").is_empty()) =>
-        {
-            changed(&["/spec/clusterIP"]).map(|at| invalid(after, at, immutable(at)))
-        }
-        "Pod" => return pod(before, after),
-        "PersistentVolumeClaim" => return claim(before, after, store),
-        "PersistentVolume" => changed(&["/spec/hostPath"]).map(|_| {
-            invalid(after, "/spec", "Forbidden: the volume's source is immutable after creation")
-        }),
-        "StorageClass" => {
-            let field =
-                changed(&["/provisioner", "/parameters", "/reclaimPolicy", "/volumeBindingMode"]);
-            field.map(|at| invalid(after, at, immutable(at)))
-        }
-        "ConfigMap" | "Secret" => {
-            let frozen = changed(&["/immutable", "/data", "/binaryData"])
-                .filter(|_| before["immutable"] == true);
-            let frozen = frozen.map(|at| {
-                invalid(after, at, "Forbidden: field is immutable when `immutable` is set")
-            });
-            frozen.or_else(|| changed(&["/type"]).map(|at| invalid(after, at, immutable(at))))
-        }
-        _ => None,
-    };
-    refusal.map_or(Ok(()), Err)
+    match text(after, "/kind") {
+        "Deployment" | "ReplicaSet" | "DaemonSet" => check_selector(before, after),
+        "Job" => check_job(before, after),
+        "StatefulSet" => check_stateful_set(before, after),
+        "Service" => check_service(before, after),
+        "Pod" => check_pod(before, after),
+        "PersistentVolumeClaim" => check_claim(before, after, store),
+        "PersistentVolume" => check_volume(before, after),
+        "StorageClass" => check_storage_class(before, after),
+        "ConfigMap" | "Secret" => check_config_map_or_secret(before, after),
+        _ => Ok(()),
+    }
 }
 
-/// Whether two values are equal to the API server, which compares amounts by size and does not
-/// store most empty values.
-fn same(one: &Value, other: &Value) -> bool {
-    meaning(one, "", "") == meaning(other, "", "")
+fn check_selector(before: &Value, after: &Value) -> Result<(), Refusal> {
+    match first_changed(before, after, &["/spec/selector"]) {
+        Some(pointer) => Err(invalid(after, pointer, immutable_message(after, pointer))),
+        None => Ok(()),
+    }
 }
 
-fn meaning(value: &Value, name: &str, parent: &str) -> Value {
-    let meant = match value {
-        Value::Object(fields) => {
-            let fields =
-                fields.iter().map(|(field, value)| (field.clone(), meaning(value, field, name)));
-            Value::Object(fields.filter(|(_, value)| !value.is_null()).collect())
-        }
-        Value::Array(items) => items.iter().map(|item| meaning(item, "", name)).collect(),
-        _ if matches!(parent, "requests" | "limits") || name == "sizeLimit" => {
-            Quantity::of(value).map_or_else(|_| value.clone(), |amount| amount.to_string().into())
-        }
-        _ => value.clone(),
-    };
-    let is_empty = [json!({}), json!([]), json!(""), json!(0), json!(false)].contains(&meant);
-    if is_empty && !SET_WHEN_EMPTY.contains(&name) { Value::Null } else { meant }
+fn check_job(before: &Value, after: &Value) -> Result<(), Refusal> {
+    let mut immutable = vec!["/spec/selector", "/spec/template"];
+    if text(after, "/spec/completionMode") != "Indexed" {
+        immutable.push("/spec/completions");
+    }
+
+    match first_changed(before, after, &immutable) {
+        Some(pointer) => Err(invalid(after, pointer, immutable_message(after, pointer))),
+        None => Ok(()),
+    }
 }
 
-fn stateful_set(before: &Value, after: &Value) -> Result<(), Refusal> {
-    let kept = |object: &Value| {
-        let mut spec = object["spec"].as_object().cloned().unwrap_or_default();
-        spec.retain(|name, _| !STATEFUL_SET.contains(&name.as_str()));
-        for template in
-            spec.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut).into_iter().flatten()
-        {
-            if let Some(template) = template.as_object_mut() {
-                template.retain(|name, _| matches!(name.as_str(), "metadata" | "spec"));
-            }
-        }
-        Value::Object(spec)
-    };
-    if same(&kept(before), &kept(after)) {
+fn check_service(before: &Value, after: &Value) -> Result<(), Refusal> {
+    let pointer = "/spec/clusterIP";
+    let both_have_an_ip = !text(before, pointer).is_empty() && !text(after, pointer).is_empty();
+    if both_have_an_ip && is_changed(before, after, pointer) {
+        return Err(invalid(after, pointer, immutable_message(after, pointer)));
+    }
+    Ok(())
+}
+
+fn check_volume(before: &Value, after: &Value) -> Result<(), Refusal> {
+    if is_changed(before, after, "/spec/hostPath") {
+        let message = "Forbidden: the volume's source is immutable after creation";
+        return Err(invalid(after, "/spec", message));
+    }
+    Ok(())
+}
+
+fn check_storage_class(before: &Value, after: &Value) -> Result<(), Refusal> {
+    let immutable = ["/provisioner", "/parameters", "/reclaimPolicy", "/volumeBindingMode"];
+    match first_changed(before, after, &immutable) {
+        Some(pointer) => Err(invalid(after, pointer, immutable_message(after, pointer))),
+        None => Ok(()),
+    }
+}
+
+fn check_config_map_or_secret(before: &Value, after: &Value) -> Result<(), Refusal> {
+    if before["immutable"] == true
+        && let Some(pointer) = first_changed(before, after, &["/immutable", "/data", "/binaryData"])
+    {
+        let message = "Forbidden: field is immutable when `immutable` is set";
+        return Err(invalid(after, pointer, message));
+    }
+
+    if is_changed(before, after, "/type") {
+        return Err(invalid(after, "/type", immutable_message(after, "/type")));
+    }
+    Ok(())
+}
+
+fn check_stateful_set(before: &Value, after: &Value) -> Result<(), Refusal> {
+    if is_equivalent(&immutable_stateful_set_spec(before), &immutable_stateful_set_spec(after)) {
         return Ok(());
     }
+
     let fields = "'replicas', 'ordinals', 'template', 'updateStrategy', 'revisionHistoryLimit', \
                   'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds'";
-    Err(invalid(
-        after,
-        "/spec",
-        format!(
-            "Forbidden: updates to statefulset spec for fields other than {fields} are forbidden"
-        ),
-    ))
+    let message = format!(
+        "Forbidden: updates to statefulset spec for fields other than {fields} are forbidden"
+    );
+    Err(invalid(after, "/spec", message))
 }
 
-fn pod(before: &Value, after: &Value) -> Result<(), Refusal> {
-    let kept = |object: &Value| {
-        let mut spec = object["spec"].clone();
-        for field in ["containers", "initContainers"] {
-            for container in spec.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten()
-            {
-                container["image"] = Value::Null;
-            }
+/// Returns the StatefulSet's spec without the fields that may change.
+fn immutable_stateful_set_spec(set: &Value) -> Value {
+    let mut spec = set["spec"].as_object().cloned().unwrap_or_default();
+    spec.retain(|name, _| !MUTABLE_STATEFUL_SET_FIELDS.contains(&name.as_str()));
+
+    if let Some(Value::Array(templates)) = spec.get_mut("volumeClaimTemplates") {
+        for template in templates.iter_mut().filter_map(Value::as_object_mut) {
+            template.retain(|name, _| matches!(name.as_str(), "metadata" | "spec"));
         }
-        for field in ["activeDeadlineSeconds", "tolerations", "nodeName"] {
-            spec[field] = Value::Null;
-        }
-        spec
-    };
-    let tolerated = |pod: &Value| -> Vec<Value> {
-        list(pod, "/spec/tolerations")
-            .iter()
-            .map(|toleration| json!([toleration["key"], toleration["effect"]]))
-            .collect()
-    };
-    let deadline = |pod: &Value| number(pod, "/spec/activeDeadlineSeconds").unwrap_or(i64::MAX);
-    let now = tolerated(after);
-    if same(&kept(before), &kept(after))
-        && tolerated(before).iter().all(|old| now.contains(old))
-        && deadline(after) <= deadline(before)
+    }
+    Value::Object(spec)
+}
+
+fn check_pod(before: &Value, after: &Value) -> Result<(), Refusal> {
+    let new_tolerations = toleration_keys(after);
+    if is_equivalent(&immutable_pod_spec(before), &immutable_pod_spec(after))
+        && toleration_keys(before).iter().all(|old| new_tolerations.contains(old))
+        && active_deadline(after) <= active_deadline(before)
     {
         return Ok(());
     }
+
     let fields = "`spec.containers[*].image`,`spec.initContainers[*].image`,`spec.\
                   activeDeadlineSeconds`,`spec.tolerations` (only additions to existing \
                   tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if \
                   it was previously negative)";
-    Err(invalid(
-        after,
-        "/spec",
-        format!("Forbidden: pod updates may not change fields other than {fields}"),
-    ))
+    let message = format!("Forbidden: pod updates may not change fields other than {fields}");
+    Err(invalid(after, "/spec", message))
 }
 
-fn claim(before: &Value, after: &Value, store: &Store) -> Result<(), Refusal> {
-    let size = |object: &Value| {
-        object
-            .pointer("/spec/resources/requests/storage")
-            .and_then(|size| Quantity::of(size).ok())
-            .unwrap_or_default()
-    };
-    let others = |object: &Value| {
-        let mut spec = object["spec"].clone();
-        spec["resources"] = Value::Null;
-        spec["volumeAttributesClassName"] = Value::Null;
-        // The binder and the default class fill these in, once.
-        for field in ["volumeName", "storageClassName"] {
-            if !has(before, &format!("/spec/{field}")) {
-                spec[field] = Value::Null;
+/// Returns the pod's spec without the fields that may change.
+fn immutable_pod_spec(pod: &Value) -> Value {
+    let mut spec = pod["spec"].clone();
+    for field in ["containers", "initContainers"] {
+        if let Some(Value::Array(containers)) = spec.get_mut(field) {
+            for container in containers {
+                container["image"] = Value::Null;
             }
         }
-        spec
-    };
-    if !same(&others(before), &others(after))
-        || (size(before) != size(after) && text(before, "/status/phase") != "Bound")
-    {
-        let words = "spec is immutable after creation except resources.requests and \
-                     volumeAttributesClassName for bound claims";
-        return Err(invalid(after, "/spec", format!("Forbidden: {words}")));
     }
+    for field in ["activeDeadlineSeconds", "tolerations", "nodeName"] {
+        spec[field] = Value::Null;
+    }
+    spec
+}
+
+/// Returns `[key, effect]` for each of the pod's tolerations.
+fn toleration_keys(pod: &Value) -> Vec<Value> {
+    list(pod, "/spec/tolerations")
+        .iter()
+        .map(|toleration| json!([toleration["key"], toleration["effect"]]))
+        .collect()
+}
+
+fn active_deadline(pod: &Value) -> i64 {
+    number(pod, "/spec/activeDeadlineSeconds").unwrap_or(i64::MAX)
+}
+
+fn check_claim(before: &Value, after: &Value, store: &Store) -> Result<(), Refusal> {
+    let old_size = requested_size(before);
+    let new_size = requested_size(after);
+
+    let old_spec = immutable_claim_spec(before, before);
+    let new_spec = immutable_claim_spec(after, before);
+    let is_resized_unbound = old_size != new_size && text(before, "/status/phase") != "Bound";
+    if !is_equivalent(&old_spec, &new_spec) || is_resized_unbound {
+        let message = "spec is immutable after creation except resources.requests and \
+                       volumeAttributesClassName for bound claims";
+        return Err(invalid(after, "/spec", format!("Forbidden: {message}")));
+    }
+
     let capacity = Quantity::of(&before["status"]["capacity"]["storage"]).unwrap_or_default();
-    if size(after) < size(before) && size(after) <= capacity {
-        return Err(invalid(
-            after,
-            "/spec/resources/requests/storage",
-            "Forbidden: field can not be less than status.capacity",
-        ));
+    if new_size < old_size && new_size <= capacity {
+        let message = "Forbidden: field can not be less than status.capacity";
+        return Err(invalid(after, "/spec/resources/requests/storage", message));
     }
-    let class = ObjectKey {
+
+    if new_size > old_size && !class_allows_expansion(before, store) {
+        let message = "only dynamically provisioned pvc can be resized and the storageclass that \
+                       provisions the pvc must support resize";
+        return Err(forbidden(after, message));
+    }
+    Ok(())
+}
+
+fn requested_size(claim: &Value) -> Quantity {
+    claim
+        .pointer("/spec/resources/requests/storage")
+        .and_then(|size| Quantity::of(size).ok())
+        .unwrap_or_default()
+}
+
+/// Returns the claim's spec without the fields that an update of `stored` may change.
+fn immutable_claim_spec(claim: &Value, stored: &Value) -> Value {
+    let mut spec = claim["spec"].clone();
+    spec["resources"] = Value::Null;
+    spec["volumeAttributesClassName"] = Value::Null;
+
+    // The binder and the default class fill these in, once.
+    for field in ["volumeName", "storageClassName"] {
+        if !has(stored, &format!("/spec/{field}")) {
+            spec[field] = Value::Null;
+        }
+    }
+    spec
+}
+
+fn class_allows_expansion(claim: &Value, store: &Store) -> bool {
+    let key = ObjectKey {
         kind: "StorageClass".into(),
         namespace: String::new(),
-        name: text(before, "/spec/storageClassName").to_owned(),
+        name: text(claim, "/spec/storageClassName").to_owned(),
     };
-    if size(after) <= size(before)
-        || store.get(&class).is_some_and(|class| class["allowVolumeExpansion"] == true)
-    {
-        return Ok(());
-    }
-    let words = "only dynamically provisioned pvc can be resized and the storageclass that \
-                 provisions the pvc must support resize";
-    Err(forbidden(after, words))
+    store.get(&key).is_some_and(|class| class["allowVolumeExpansion"] == true)
+}
+
+fn immutable_message(object: &Value, pointer: &str) -> String {
+    format!("Invalid value: {}: field is immutable", value_at(object, pointer))
+}
+
+/// Returns the first of the JSON pointers whose value the update changes.
+fn first_changed(before: &Value, after: &Value, pointers: &[&'static str]) -> Option<&'static str> {
+    pointers.iter().copied().find(|pointer| is_changed(before, after, pointer))
+}
+
+fn is_changed(before: &Value, after: &Value, pointer: &str) -> bool {
+    !is_equivalent(value_at(before, pointer), value_at(after, pointer))
+}
+
+fn value_at<'a>(object: &'a Value, pointer: &str) -> &'a Value {
+    object.pointer(pointer).unwrap_or(&Value::Null)
+}
+
+/// Whether two values are equal to the API server, which compares quantities by size and does not
+/// store most empty values.
+fn is_equivalent(left: &Value, right: &Value) -> bool {
+    normalize(left, "", "") == normalize(right, "", "")
+}
+
+/// Returns the value with quantities in canonical form and without empty fields. `name` is the
+/// field that holds the value, and `parent` is the field above it.
+fn normalize(value: &Value, name: &str, parent: &str) -> Value {
+    let is_quantity = matches!(parent, "requests" | "limits") || name == "sizeLimit";
+    let normalized = match value {
+        Value::Object(fields) => {
+            let fields = fields
+                .iter()
+                .map(|(field, value)| (field.clone(), normalize(value, field, name)))
+                .filter(|(_, value)| !value.is_null());
+            Value::Object(fields.collect())
+        }
+        Value::Array(items) => items.iter().map(|item| normalize(item, "", name)).collect(),
+        _ if is_quantity => match Quantity::of(value) {
+            Ok(quantity) => quantity.to_string().into(),
+            Err(_) => value.clone(),
+        },
+        _ => value.clone(),
+    };
+
+    let is_empty = [json!({}), json!([]), json!(""), json!(0), json!(false)].contains(&normalized);
+    if is_empty && !SET_WHEN_EMPTY.contains(&name) { Value::Null } else { normalized }
 }
 
 #[cfg(test)]

@@ -9,79 +9,102 @@ use crate::manifest::Quantity;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Amounts by resource name.
+/// Quantities by resource name.
 type Amounts = BTreeMap<String, Quantity>;
+
+/// Each pair is a field of a container's `resources`, and a pointer to the map in a LimitRange
+/// that supplies its defaults. The API server completes a LimitRange in this order. The first
+/// value wins.
+const DEFAULT_SOURCES: [(&str, &str); 6] = [
+    ("limits", "/default"),
+    ("limits", "/max"),
+    ("requests", "/defaultRequest"),
+    ("requests", "/default"),
+    ("requests", "/max"),
+    ("requests", "/min"),
+];
+
+/// The requests and limits of one container, pod or claim.
+struct ResourceAmounts {
+    requests: Amounts,
+    limits: Amounts,
+}
 
 /// Gives each container the default limits and requests that it lacks.
 pub(in super::super) fn fill(store: &Store, pod: &mut Value) {
-    // The API server completes a LimitRange in this order. The first value wins.
-    let limits = ["/default", "/max"].map(|source| ("limits", source));
-    let requests =
-        ["/defaultRequest", "/default", "/max", "/min"].map(|source| ("requests", source));
-    for item in items(store, pod).iter().filter(|item| item["type"] == "Container") {
+    let items = limit_items(store, pod);
+    for item in items.iter().filter(|item| item["type"] == "Container") {
         for pointer in ["/spec/containers", "/spec/initContainers"] {
-            for container in
-                pod.pointer_mut(pointer).and_then(Value::as_array_mut).into_iter().flatten()
-            {
-                for (field, source) in limits.into_iter().chain(requests) {
-                    for (name, value) in map(item, source) {
-                        let written =
-                            value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-                        json::default(
-                            container,
-                            &format!("/resources/{field}/{}", name.replace('/', "~1")),
-                            written.into(),
-                        );
-                    }
-                }
+            let Some(Value::Array(containers)) = pod.pointer_mut(pointer) else { continue };
+            for container in containers {
+                fill_container(container, item);
             }
+        }
+    }
+}
+
+fn fill_container(container: &mut Value, item: &Value) {
+    for (field, source) in DEFAULT_SOURCES {
+        for (name, value) in map(item, source) {
+            let pointer = format!("/resources/{field}/{}", name.replace('/', "~1"));
+            let quantity = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            json::default(container, &pointer, quantity.into());
         }
     }
 }
 
 /// Refuses a pod or a claim that is out of range.
 pub(in super::super) fn check(store: &Store, object: &Value) -> Result<(), Refusal> {
-    let kind = text(object, "/kind");
     let mut errors = Vec::new();
-    for item in items(store, object) {
-        let usages = match (kind, text(&item, "/type")) {
-            ("Pod", "Container") => {
-                let containers = list(object, "/spec/containers")
-                    .iter()
-                    .chain(list(object, "/spec/initContainers"));
-                containers
-                    .map(|container| (amounts(container, "requests"), amounts(container, "limits")))
-                    .collect()
-            }
-            ("Pod", "Pod") => vec![(pod_total(object, "requests"), pod_total(object, "limits"))],
-            ("PersistentVolumeClaim", "PersistentVolumeClaim") => {
-                vec![(amounts(&object["spec"], "requests"), Amounts::new())]
-            }
-            _ => Vec::new(),
-        };
-        for error in
-            usages.iter().flat_map(|(requests, limits)| violations(&item, requests, limits))
-        {
-            if !errors.contains(&error) {
-                errors.push(error);
+    for item in limit_items(store, object) {
+        for resources in constrained_resources(&item, object) {
+            for error in violations(&item, &resources) {
+                if !errors.contains(&error) {
+                    errors.push(error);
+                }
             }
         }
     }
+
     let reason = match errors.as_slice() {
         [] => return Ok(()),
-        [one] => one.clone(),
+        [error] => error.clone(),
         several => format!("[{}]", several.join(", ")),
     };
     Err(super::forbidden(object, reason))
 }
 
-/// The entries of all LimitRanges in the object's namespace.
-fn items(store: &Store, object: &Value) -> Vec<Value> {
+/// Returns the items in `spec.limits` of all LimitRanges in the object's namespace.
+fn limit_items(store: &Store, object: &Value) -> Vec<Value> {
     let ranges = store.list("LimitRange", Some(text(object, "/metadata/namespace")));
     ranges.iter().flat_map(|range| list(range, "/spec/limits")).cloned().collect()
 }
 
-/// The map of amounts at a pointer.
+/// Returns the resources to which a LimitRange item applies: those of each container, of the whole
+/// pod, or of the claim.
+fn constrained_resources(item: &Value, object: &Value) -> Vec<ResourceAmounts> {
+    match (text(object, "/kind"), text(item, "/type")) {
+        ("Pod", "Container") => list(object, "/spec/containers")
+            .iter()
+            .chain(list(object, "/spec/initContainers"))
+            .map(|container| ResourceAmounts {
+                requests: amounts(container, "requests"),
+                limits: amounts(container, "limits"),
+            })
+            .collect(),
+        ("Pod", "Pod") => vec![ResourceAmounts {
+            requests: pod_total(object, "requests"),
+            limits: pod_total(object, "limits"),
+        }],
+        ("PersistentVolumeClaim", "PersistentVolumeClaim") => vec![ResourceAmounts {
+            requests: amounts(&object["spec"], "requests"),
+            limits: Amounts::new(),
+        }],
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the map of quantities at a JSON pointer, without those that cannot be parsed.
 pub(super) fn amounts_at(owner: &Value, pointer: &str) -> Amounts {
     map(owner, pointer)
         .iter()
@@ -89,35 +112,61 @@ pub(super) fn amounts_at(owner: &Value, pointer: &str) -> Amounts {
         .collect()
 }
 
+/// Returns the `requests` or the `limits` of a container or a spec.
 fn amounts(owner: &Value, field: &str) -> Amounts {
     amounts_at(owner, &format!("/resources/{field}"))
 }
 
-/// The most that a pod needs at any time. Init containers run one by one, beside the sidecars that
-/// started before them.
+/// Returns the most that a pod needs at any time; `field` is `requests` or `limits`.
+///
+/// Init containers run one by one, beside the sidecars that started before them.
 pub(super) fn pod_total(pod: &Value, field: &str) -> Amounts {
-    let init = list(pod, "/spec/initContainers")
-        .iter()
-        .map(|container| (container, container["restartPolicy"] == "Always"));
-    let (mut running, mut peak) = (Amounts::new(), Amounts::new());
-    for (container, stays) in
-        init.chain(list(pod, "/spec/containers").iter().map(|container| (container, true)))
-    {
-        for (name, amount) in amounts(container, field) {
-            let sum = running.get(&name).map_or(amount, |others| others.saturating_add(amount));
-            if stays {
-                running.insert(name.clone(), sum);
-            }
-            peak.entry(name).and_modify(|peak| *peak = sum.max(*peak)).or_insert(sum);
+    let mut running = Amounts::new();
+    let mut peak = Amounts::new();
+    for container in list(pod, "/spec/initContainers") {
+        let total = with_running(amounts(container, field), &running);
+        raise_peak(&mut peak, &total);
+        let is_sidecar = container["restartPolicy"] == "Always";
+        if is_sidecar {
+            running.extend(total);
         }
     }
+
+    for container in list(pod, "/spec/containers") {
+        let total = with_running(amounts(container, field), &running);
+        raise_peak(&mut peak, &total);
+        running.extend(total);
+    }
+
+    // Pod-level resources override those of the containers.
     peak.extend(amounts(&pod["spec"], field));
     peak
 }
 
-fn violations(item: &Value, requests: &Amounts, limits: &Amounts) -> Vec<String> {
-    let (kind, mut errors) = (text(item, "/type"), Vec::new());
+/// Adds the amounts of the running containers to each amount of a container that starts.
+fn with_running(mut starting: Amounts, running: &Amounts) -> Amounts {
+    for (name, amount) in &mut starting {
+        if let Some(others) = running.get(name) {
+            *amount = others.saturating_add(*amount);
+        }
+    }
+    starting
+}
+
+fn raise_peak(peak: &mut Amounts, current: &Amounts) {
+    for (name, &amount) in current {
+        let highest = peak.entry(name.clone()).or_insert(amount);
+        *highest = amount.max(*highest);
+    }
+}
+
+/// Returns a message for each bound of the LimitRange item that the resources violate.
+fn violations(item: &Value, resources: &ResourceAmounts) -> Vec<String> {
+    let ResourceAmounts { requests, limits } = resources;
+    let kind = text(item, "/type");
     let is_claim = kind == "PersistentVolumeClaim";
+    let mut errors = Vec::new();
+
     for (name, min) in amounts_at(item, "/min") {
         let problem = match (requests.get(&name), limits.get(&name)) {
             (None, _) => ".  No request is specified".to_owned(),
@@ -127,6 +176,7 @@ fn violations(item: &Value, requests: &Amounts, limits: &Amounts) -> Vec<String>
         };
         errors.push(format!("minimum {name} usage per {kind} is {min}{problem}"));
     }
+
     for (name, max) in amounts_at(item, "/max") {
         let problem = match (requests.get(&name), limits.get(&name)) {
             (_, None) if !is_claim => ".  No limit is specified".to_owned(),
@@ -136,21 +186,33 @@ fn violations(item: &Value, requests: &Amounts, limits: &Amounts) -> Vec<String>
         };
         errors.push(format!("maximum {name} usage per {kind} is {max}{problem}"));
     }
-    for (name, ratio) in amounts_at(item, "/maxLimitRequestRatio").into_iter().filter(|_| !is_claim)
-    {
-        let problem = match [requests, limits]
-            .map(|amounts| amounts.get(&name).map_or(0, |amount| u128::from(amount.millis())))
-        {
-            [0, _] => "no request is specified or request is 0".to_owned(),
-            [_, 0] => "no limit is specified or limit is 0".to_owned(),
-            [request, limit] if limit * 1000 > request * u128::from(ratio.millis()) => {
-                format!("provided ratio is {:.6}", limit as f64 / request as f64)
-            }
-            _ => continue,
-        };
-        errors.push(format!(
-            "{name} max limit to request ratio per {kind} is {ratio}, but {problem}"
-        ));
+
+    if is_claim {
+        return errors;
+    }
+    for (name, ratio) in amounts_at(item, "/maxLimitRequestRatio") {
+        if let Some(problem) = ratio_problem(resources, &name, ratio) {
+            errors.push(format!(
+                "{name} max limit to request ratio per {kind} is {ratio}, but {problem}"
+            ));
+        }
     }
     errors
+}
+
+/// Explains how a resource violates its `maxLimitRequestRatio`, or returns `None` if it does not.
+fn ratio_problem(resources: &ResourceAmounts, name: &str, max_ratio: Quantity) -> Option<String> {
+    let millis = |quantity: &Quantity| u128::from(quantity.millis());
+    let request = resources.requests.get(name).map_or(0, millis);
+    let limit = resources.limits.get(name).map_or(0, millis);
+
+    if request == 0 {
+        Some("no request is specified or request is 0".to_owned())
+    } else if limit == 0 {
+        Some("no limit is specified or limit is 0".to_owned())
+    } else if limit * 1000 > request * millis(&max_ratio) {
+        Some(format!("provided ratio is {:.6}", limit as f64 / request as f64))
+    } else {
+        None
+    }
 }

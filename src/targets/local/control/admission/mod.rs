@@ -1,5 +1,7 @@
-//! Refuses objects and changes in the API server's words: what an object must be stands in
-//! `src/manifest/object/refusal/`, what may change in `change`.
+//! Admission control: refuses objects and updates with the messages of the real API server.
+//!
+//! The rules for a single object are in `src/manifest/object/refusal/`, and those for updates are
+//! in `change`. The other modules enforce the policies of a namespace.
 
 mod change;
 pub(super) mod limit_range;
@@ -14,46 +16,43 @@ use crate::{
 pub(super) use change::check as check_change;
 use serde_json::Value;
 
-/// Refuses an object that lacks what it needs or contradicts itself.
+/// Refuses an object that lacks a required field or contradicts itself.
 pub(super) fn check_new(object: &Value) -> Result<(), Refusal> {
-    Object::made(object.clone(), Place::default())
-        .refusals()
-        .into_iter()
-        .next()
-        .map_or(Ok(()), |refusal| Err(Refusal::Invalid(refusal)))
+    let refusals = Object::made(object.clone(), Place::default()).refusals();
+    match refusals.into_iter().next() {
+        Some(refusal) => Err(Refusal::Invalid(refusal)),
+        None => Ok(()),
+    }
 }
 
-/// Our client pods are not part of what is tested, so the limits of a namespace neither stop nor
-/// count them.
+/// Whether the pod is one of our own client pods. They are not under test, so the limits of a
+/// namespace neither stop nor count them.
 pub(super) fn is_client(pod: &Value) -> bool {
     text(pod, "/spec/containers/0/image") == CLIENT_IMAGE
 }
 
-/// `Deployment.apps "redis" is invalid: spec.replicas: …`
+/// Builds a refusal of one field, such as `Deployment.apps "redis" is invalid: spec.replicas: …`.
 #[track_caller]
-pub(super) fn invalid(object: &Value, at: &str, words: impl AsRef<str>) -> Refusal {
-    Refusal::Invalid(manifest::Refusal::of(
-        &Object::made(object.clone(), Place::default()),
-        at,
-        words.as_ref(),
-    ))
+pub(super) fn invalid(object: &Value, pointer: &str, message: impl AsRef<str>) -> Refusal {
+    let object = Object::made(object.clone(), Place::default());
+    Refusal::Invalid(manifest::Refusal::of(&object, pointer, message.as_ref()))
 }
 
-/// `pods "redis-0" is forbidden: …`
+/// Builds a refusal of the whole object, such as `pods "redis-0" is forbidden: …`.
 #[track_caller]
-pub(super) fn forbidden(object: &Value, words: impl AsRef<str>) -> Refusal {
+pub(super) fn forbidden(object: &Value, message: impl AsRef<str>) -> Refusal {
     let reason = format!(
         "{} {:?} is forbidden: {}",
         resource(object),
         text(object, "/metadata/name"),
-        words.as_ref()
+        message.as_ref()
     );
     #[cfg(test)]
     manifest::Refusal::note_site(&reason);
     Refusal::Forbidden(reason)
 }
 
-/// `pods`, `statefulsets.apps`.
+/// Returns the object's resource type with its API group, such as `pods` or `statefulsets.apps`.
 pub(super) fn resource(object: &Value) -> String {
     let kind = text(object, "/kind").to_lowercase();
     let plural = match kind.strip_suffix('y') {

@@ -1,5 +1,6 @@
-//! Holds objects to the ResourceQuotas of their namespace. It counts only what the run has applied,
-//! so a real namespace is at least as full.
+//! Enforces the ResourceQuotas of a namespace.
+//!
+//! Only the objects that the run has applied are counted, so a real namespace is at least as full.
 
 use super::{
     super::{
@@ -14,151 +15,184 @@ use crate::manifest::{Quantity, selector};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Thousandths, by the name that a quota has for the resource.
-type Usage = BTreeMap<String, u64>;
+/// Amounts in thousandths, keyed like a quota's `spec.hard`.
+type QuotaUsage = BTreeMap<String, u64>;
 
+/// A count of one, in thousandths.
 const ONE: u64 = 1000;
 
 /// Refuses a new or changed object that needs more than a quota has left.
 pub(in super::super) fn check(store: &Store, object: &Value) -> Result<(), Refusal> {
-    let key = json::key(object);
-    for quota in store
-        .list("ResourceQuota", Some(&key.namespace))
-        .iter()
-        .filter(|quota| covers(quota, object))
-    {
-        let (name, hard) = (text(quota, "/metadata/name"), amounts_at(quota, "/spec/hard"));
-        let unstated: Vec<String> =
-            hard.keys().filter_map(|resource| unstated(object, resource)).collect();
-        if !unstated.is_empty() {
-            return Err(forbidden(
-                object,
-                format!("failed quota: {name}: must specify {}", unstated.join("; ")),
-            ));
-        }
-        let (before, after) =
-            (store.get(&key).map(|live| usage(&live)).unwrap_or_default(), usage(object));
-        let counted = store.list(&key.kind, Some(&key.namespace));
-        let counted: Vec<Usage> = counted
-            .iter()
-            .filter(|other| covers(quota, other) && !is_client(other))
-            .map(|other| usage(other))
-            .collect();
-        let mut exceeded = Vec::new();
-        for (resource, limit) in &hard {
-            let of = |usage: &Usage| usage.get(resource).copied().unwrap_or(0);
-            let (requested, used) = (
-                of(&after).saturating_sub(of(&before)),
-                counted.iter().map(of).fold(0, u64::saturating_add),
-            );
-            if requested > 0 && used.saturating_add(requested) > limit.millis() {
-                exceeded.push(
-                    [requested, used, limit.millis()]
-                        .map(|millis| format!("{resource}={}", Quantity::from_millis(millis))),
-                );
-            }
-        }
-        if !exceeded.is_empty() {
-            let [requested, used, limited] = [0, 1, 2].map(|column| {
-                exceeded.iter().map(|row| row[column].as_str()).collect::<Vec<_>>().join(",")
-            });
-            return Err(forbidden(
-                object,
-                format!(
-                    "exceeded quota: {name}, requested: {requested}, used: {used}, limited: \
-                     {limited}"
-                ),
-            ));
+    for quota in store.list("ResourceQuota", Some(text(object, "/metadata/namespace"))) {
+        if covers(&quota, object) {
+            check_resources_are_specified(&quota, object)?;
+            check_hard_limits(store, &quota, object)?;
         }
     }
     Ok(())
 }
 
-/// Whether the object is in all scopes of the quota. Only pods are in any.
-fn covers(quota: &Value, object: &Value) -> bool {
-    let mut scopes = Map::new();
-    if object["kind"] == "Pod" {
-        let ends = if has(object, "/spec/activeDeadlineSeconds") {
-            "Terminating"
-        } else {
-            "NotTerminating"
-        };
-        let effort = if text(object, "/status/qosClass") == "BestEffort" {
-            "BestEffort"
-        } else {
-            "NotBestEffort"
-        };
-        scopes.extend([ends, effort].map(|scope| (scope.to_owned(), Value::Null)));
-        scopes.extend(
-            object
-                .pointer("/spec/priorityClassName")
-                .map(|class| ("PriorityClass".to_owned(), class.clone())),
-        );
+/// Under a quota of CPU or memory, each container must specify its own amount.
+fn check_resources_are_specified(quota: &Value, object: &Value) -> Result<(), Refusal> {
+    let unspecified: Vec<String> = amounts_at(quota, "/spec/hard")
+        .keys()
+        .filter_map(|quota_key| describe_unspecified(object, quota_key))
+        .collect();
+    if unspecified.is_empty() {
+        return Ok(());
     }
-    let meets = |term: &Value| {
-        let requirement = json!({ "key": term["scopeName"], "operator": term["operator"], "values": term["values"] });
-        object["kind"] == "Pod" && selector::meets(&requirement, &scopes)
-    };
-    json::strings(quota, "/spec/scopes").iter().all(|scope| scopes.contains_key(scope))
-        && list(quota, "/spec/scopeSelector/matchExpressions").iter().all(meets)
+
+    let name = text(quota, "/metadata/name");
+    let message = format!("failed quota: {name}: must specify {}", unspecified.join("; "));
+    Err(forbidden(object, message))
 }
 
-/// Under a quota of CPU or memory, each container must state its own:
-/// `limits.memory for: exporter,redis`.
-fn unstated(pod: &Value, resource: &str) -> Option<String> {
-    let (field, name) = resource.split_once('.').unwrap_or(("requests", resource));
-    let containers = list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"));
-    let silent =
-        containers.filter(|container| !has(container, &format!("/resources/{field}/{name}")));
-    let silent =
-        Vec::from_iter(silent.map(|container| text(container, "/name")).collect::<BTreeSet<_>>());
+/// Names the containers that lack a required amount, as in `limits.memory for: exporter,redis`.
+/// Returns `None` if the amount is not required, or if all containers have it.
+fn describe_unspecified(pod: &Value, quota_key: &str) -> Option<String> {
+    let (field, name) = quota_key.split_once('.').unwrap_or(("requests", quota_key));
     let is_required = matches!(name, "cpu" | "memory") && !has(pod, "/spec/resources");
-    (is_required && !silent.is_empty()).then(|| format!("{resource} for: {}", silent.join(",")))
+    if !is_required {
+        return None;
+    }
+
+    let containers = list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"));
+    let lacking: BTreeSet<&str> = containers
+        .filter(|container| !has(container, &format!("/resources/{field}/{name}")))
+        .map(|container| text(container, "/name"))
+        .collect();
+    if lacking.is_empty() {
+        return None;
+    }
+    Some(format!("{quota_key} for: {}", Vec::from_iter(lacking).join(",")))
 }
 
-fn usage(object: &Value) -> Usage {
-    let mut usage =
-        Usage::from([(format!("count/{}", resource(object)), ONE), (resource(object), ONE)]);
+fn check_hard_limits(store: &Store, quota: &Value, object: &Value) -> Result<(), Refusal> {
+    let key = json::key(object);
+    let before = store.get(&key).map(|live| usage(&live)).unwrap_or_default();
+    let after = usage(object);
+    let existing: Vec<QuotaUsage> = store
+        .list(&key.kind, Some(&key.namespace))
+        .iter()
+        .filter(|other| covers(quota, other) && !is_client(other))
+        .map(|other| usage(other))
+        .collect();
+
+    // Each list gets one entry for each limit that is exceeded.
+    let mut requested_amounts = Vec::new();
+    let mut used_amounts = Vec::new();
+    let mut limits = Vec::new();
+    for (quota_key, limit) in amounts_at(quota, "/spec/hard") {
+        let amount_in = |usage: &QuotaUsage| usage.get(&quota_key).copied().unwrap_or(0);
+        let requested = amount_in(&after).saturating_sub(amount_in(&before));
+        let used = existing.iter().map(amount_in).fold(0, u64::saturating_add);
+
+        if requested > 0 && used.saturating_add(requested) > limit.millis() {
+            let describe = |millis| format!("{quota_key}={}", Quantity::from_millis(millis));
+            requested_amounts.push(describe(requested));
+            used_amounts.push(describe(used));
+            limits.push(describe(limit.millis()));
+        }
+    }
+    if limits.is_empty() {
+        return Ok(());
+    }
+
+    let message = format!(
+        "exceeded quota: {}, requested: {}, used: {}, limited: {}",
+        text(quota, "/metadata/name"),
+        requested_amounts.join(","),
+        used_amounts.join(","),
+        limits.join(",")
+    );
+    Err(forbidden(object, message))
+}
+
+/// Whether the object is in all scopes of the quota. Only pods are in any scope.
+fn covers(quota: &Value, object: &Value) -> bool {
+    let required_scopes = json::strings(quota, "/spec/scopes");
+    let expressions = list(quota, "/spec/scopeSelector/matchExpressions");
+    if object["kind"] != "Pod" {
+        return required_scopes.is_empty() && expressions.is_empty();
+    }
+
+    let scopes = pod_scopes(object);
+    required_scopes.iter().all(|scope| scopes.contains_key(scope))
+        && expressions.iter().all(|expression| meets_scope_expression(expression, &scopes))
+}
+
+/// Returns the quota scopes that a pod is in, as labels. Only `PriorityClass` has a value.
+fn pod_scopes(pod: &Value) -> Map<String, Value> {
+    let has_deadline = has(pod, "/spec/activeDeadlineSeconds");
+    let deadline_scope = if has_deadline { "Terminating" } else { "NotTerminating" };
+    let is_best_effort = text(pod, "/status/qosClass") == "BestEffort";
+    let qos_scope = if is_best_effort { "BestEffort" } else { "NotBestEffort" };
+
+    let mut scopes = Map::new();
+    scopes.insert(deadline_scope.to_owned(), Value::Null);
+    scopes.insert(qos_scope.to_owned(), Value::Null);
+    if let Some(class) = pod.pointer("/spec/priorityClassName") {
+        scopes.insert("PriorityClass".to_owned(), class.clone());
+    }
+    scopes
+}
+
+fn meets_scope_expression(expression: &Value, scopes: &Map<String, Value>) -> bool {
+    let requirement = json!({
+        "key": expression["scopeName"],
+        "operator": expression["operator"],
+        "values": expression["values"]
+    });
+    selector::meets(&requirement, scopes)
+}
+
+/// Returns the amounts that the object counts towards a quota.
+fn usage(object: &Value) -> QuotaUsage {
+    let mut usage = QuotaUsage::new();
+    usage.insert(format!("count/{}", resource(object)), ONE);
+    usage.insert(resource(object), ONE);
+
     match text(object, "/kind") {
         "Pod" if matches!(text(object, "/status/phase"), "Succeeded" | "Failed") => {
-            usage.retain(|name, _| name != "pods");
+            usage.remove("pods");
         }
-        "Pod" => {
-            for (prefix, field) in
-                [("", "requests"), ("requests.", "requests"), ("limits.", "limits")]
-            {
-                usage.extend(
-                    pod_total(object, field)
-                        .into_iter()
-                        .map(|(name, amount)| (format!("{prefix}{name}"), amount.millis())),
-                );
-            }
-        }
-        "PersistentVolumeClaim" => {
-            let size = amounts_at(object, "/spec/resources/requests")
-                .get("storage")
-                .map_or(0, |size| size.millis());
-            for prefix in [
-                String::new(),
-                format!("{}.storageclass.storage.k8s.io/", text(object, "/spec/storageClassName")),
-            ] {
-                usage.extend([
-                    (format!("{prefix}persistentvolumeclaims"), ONE),
-                    (format!("{prefix}requests.storage"), size),
-                ]);
-            }
-        }
-        "Service" => {
-            let ports = list(object, "/spec/ports")
-                .iter()
-                .filter(|port| json::number(port, "/nodePort").is_some_and(|port| port > 0));
-            usage.insert("services.nodeports".into(), ports.map(|_| ONE).sum());
-            usage.insert(
-                "services.loadbalancers".into(),
-                ONE * u64::from(text(object, "/spec/type") == "LoadBalancer"),
-            );
-        }
+        "Pod" => add_pod_usage(&mut usage, object),
+        "PersistentVolumeClaim" => add_claim_usage(&mut usage, object),
+        "Service" => add_service_usage(&mut usage, object),
         _ => {}
     }
     usage
+}
+
+fn add_pod_usage(usage: &mut QuotaUsage, pod: &Value) {
+    // A quota on plain `cpu` or `memory` is a quota on requests.
+    for (prefix, field) in [("", "requests"), ("requests.", "requests"), ("limits.", "limits")] {
+        for (name, amount) in pod_total(pod, field) {
+            usage.insert(format!("{prefix}{name}"), amount.millis());
+        }
+    }
+}
+
+/// A claim counts towards the totals of the namespace and towards those of its storage class.
+fn add_claim_usage(usage: &mut QuotaUsage, claim: &Value) {
+    let requests = amounts_at(claim, "/spec/resources/requests");
+    let size = requests.get("storage").map_or(0, |size| size.millis());
+    let class_prefix =
+        format!("{}.storageclass.storage.k8s.io/", text(claim, "/spec/storageClassName"));
+
+    for prefix in ["", class_prefix.as_str()] {
+        usage.insert(format!("{prefix}persistentvolumeclaims"), ONE);
+        usage.insert(format!("{prefix}requests.storage"), size);
+    }
+}
+
+fn add_service_usage(usage: &mut QuotaUsage, service: &Value) {
+    let node_ports = list(service, "/spec/ports")
+        .iter()
+        .filter_map(|port| json::number(port, "/nodePort"))
+        .filter(|node_port| *node_port > 0);
+    usage.insert("services.nodeports".into(), node_ports.map(|_| ONE).sum());
+
+    let load_balancers = if text(service, "/spec/type") == "LoadBalancer" { ONE } else { 0 };
+    usage.insert("services.loadbalancers".into(), load_balancers);
 }

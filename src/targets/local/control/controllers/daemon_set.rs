@@ -1,4 +1,4 @@
-//! DaemonSets: one pod on each node that takes it.
+//! The DaemonSet controller: runs one pod on each node that accepts it.
 
 use super::{
     super::{
@@ -6,83 +6,133 @@ use super::{
         json::{self, entry, list_mut, number, text},
         pods, random,
     },
-    Context, rollout, scheduler,
+    Context,
+    rollout::{self, Rounding},
+    scheduler,
 };
 use serde_json::{Value, json};
+use std::sync::Arc;
 
-const TOLERATED: &[(&str, &str)] = &[
+const SOURCE: &str = "daemonset-controller";
+const HASH_LABEL: &str = "/metadata/labels/controller-revision-hash";
+
+/// The key and the effect of each taint that all daemon pods tolerate.
+const TOLERATED_TAINTS: &[(&str, &str)] = &[
     ("node.kubernetes.io/not-ready", "NoExecute"),
     ("node.kubernetes.io/unreachable", "NoExecute"),
     ("node.kubernetes.io/unschedulable", "NoSchedule"),
 ];
 
+/// Numbers of nodes, by the state of their daemon pod.
+#[derive(Default)]
+struct DaemonCounts {
+    /// Nodes that should run the pod.
+    desired: i64,
+    /// Nodes that have the pod.
+    scheduled: usize,
+    ready: usize,
+    /// Nodes whose pod has the current template.
+    updated: usize,
+    /// Nodes whose pod is missing or not ready.
+    unavailable: usize,
+}
+
 pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
     let hash = random::hash(&set["spec"]["template"].to_string());
-    let all = pods::of(context.store, set);
-    let (mut wanted, mut scheduled, mut ready, mut updated, mut missing) = (0, 0, 0, 0, 0);
+    let owned_pods = pods::of(context.store, set);
+
+    let mut counts = DaemonCounts::default();
     let mut outdated = Vec::new();
     for node in context.store.list("Node", None) {
+        let new_pod = daemon_pod(set);
+        let is_rejected = scheduler::filter(&new_pod, &node).is_some();
+        if is_rejected {
+            continue;
+        }
+        counts.desired += 1;
+
         let node_name = text(&node, "/metadata/name");
-        let mut pod =
-            pods::from_template(set, &set["spec"]["template"], &pods::generated_name(set));
-        let tolerations = TOLERATED
+        let existing = owned_pods
             .iter()
-            .map(|(key, effect)| json!({ "key": key, "operator": "Exists", "effect": effect }));
-        list_mut(entry(&mut pod["spec"], "tolerations")).extend(tolerations);
-        if scheduler::filter(&pod, &node).is_some() {
+            .find(|pod| text(pod, "/spec/nodeName") == node_name && !pods::is_finished(pod));
+        let Some(pod) = existing else {
+            counts.unavailable += 1;
+            create_pod(context, set, new_pod, node_name, &hash);
             continue;
+        };
+
+        counts.scheduled += 1;
+        if pods::is_ready(pod) {
+            counts.ready += 1;
+        } else {
+            counts.unavailable += 1;
         }
-        wanted += 1;
-        let here: Vec<_> = all
-            .iter()
-            .filter(|pod| text(pod, "/spec/nodeName") == node_name && !pods::is_finished(pod))
-            .collect();
-        if let Some(present) = here.first() {
-            scheduled += 1;
-            ready += usize::from(pods::is_ready(present));
-            missing += usize::from(!pods::is_ready(present));
-            if text(present, "/metadata/labels/controller-revision-hash") == hash {
-                updated += 1;
-            } else if !pods::is_terminating(present) {
-                outdated.push((*present).clone());
-            }
-            continue;
-        }
-        missing += 1;
-        pod["spec"]["nodeName"] = node_name.into();
-        json::set(&mut pod, "/metadata/labels/controller-revision-hash", hash.clone().into());
-        if let Err(refusal) = pods::create(context.store, pod, context.options.toleration) {
-            let words = format!("Error creating: {refusal}");
-            events::record_event_once(
-                context.store,
-                set,
-                Level::Warning,
-                "FailedCreate",
-                &words,
-                "daemonset-controller",
-            );
+        if text(pod, HASH_LABEL) == hash {
+            counts.updated += 1;
+        } else if !pods::is_terminating(pod) {
+            outdated.push(Arc::clone(pod));
         }
     }
+
     if set["spec"]["updateStrategy"]["type"] != "OnDelete" {
-        let limit = rollout::share(
-            &set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"],
-            wanted,
-            true,
-        )
-        .unwrap_or(1);
-        let room = usize::try_from(limit).unwrap_or(1).saturating_sub(missing);
-        for pod in outdated.iter().take(room) {
+        delete_outdated(context, set, &outdated, &counts);
+    }
+    for pod in &owned_pods {
+        if pods::is_finished(pod) && !pods::is_terminating(pod) {
             pods::delete(context.store, pod, None);
         }
     }
-    for pod in all.iter().filter(|pod| pods::is_finished(pod) && !pods::is_terminating(pod)) {
+    update_status(context, set, &counts);
+}
+
+/// Builds a pod from the template, with the tolerations that all daemon pods get.
+fn daemon_pod(set: &Value) -> Value {
+    let mut pod = pods::from_template(set, &set["spec"]["template"], &pods::generated_name(set));
+    let tolerations = list_mut(entry(&mut pod["spec"], "tolerations"));
+    for (key, effect) in TOLERATED_TAINTS {
+        tolerations.push(json!({ "key": key, "operator": "Exists", "effect": effect }));
+    }
+    pod
+}
+
+fn create_pod(context: &Context<'_>, set: &Value, mut pod: Value, node_name: &str, hash: &str) {
+    pod["spec"]["nodeName"] = node_name.into();
+    json::set(&mut pod, HASH_LABEL, hash.into());
+
+    let store = context.store;
+    if let Err(refusal) = pods::create(store, pod, context.options.toleration) {
+        let message = format!("Error creating: {refusal}");
+        events::record_event_once(store, set, Level::Warning, "FailedCreate", &message, SOURCE);
+    }
+}
+
+/// Deletes as many outdated pods as `maxUnavailable` allows. A later round replaces them.
+fn delete_outdated(
+    context: &Context<'_>,
+    set: &Value,
+    outdated: &[Arc<Value>],
+    counts: &DaemonCounts,
+) {
+    let setting = &set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"];
+    let max_unavailable = rollout::share(setting, counts.desired, Rounding::Up).unwrap_or(1);
+    let allowed = usize::try_from(max_unavailable).unwrap_or(1).saturating_sub(counts.unavailable);
+
+    for pod in outdated.iter().take(allowed) {
         pods::delete(context.store, pod, None);
     }
+}
+
+fn update_status(context: &Context<'_>, set: &Value, counts: &DaemonCounts) {
     context.update(set, |set| {
         set["status"] = json!({
-            "observedGeneration": number(set, "/metadata/generation"), "desiredNumberScheduled": wanted, "currentNumberScheduled": scheduled,
-            "numberMisscheduled": 0, "numberReady": ready, "numberAvailable": ready, "updatedNumberScheduled": updated,
-            "numberUnavailable": usize::try_from(wanted).unwrap_or(0) - ready
+            "observedGeneration": number(set, "/metadata/generation"),
+            "desiredNumberScheduled": counts.desired,
+            "currentNumberScheduled": counts.scheduled,
+            "numberMisscheduled": 0,
+            "numberReady": counts.ready,
+            "numberAvailable": counts.ready,
+            "updatedNumberScheduled": counts.updated,
+            "numberUnavailable": counts.unavailable
         });
     });
 }

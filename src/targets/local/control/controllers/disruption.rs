@@ -1,5 +1,6 @@
-//! Budgets: how many of the pods that they select are healthy, and how many may be taken away on
-//! purpose.
+//! The disruption controller: keeps the status of PodDisruptionBudgets up to date.
+//!
+//! The status says how many of the selected pods are healthy, and how many may be evicted.
 
 use super::{
     super::{
@@ -7,7 +8,8 @@ use super::{
         pods,
         store::Store,
     },
-    Context, rollout,
+    Context,
+    rollout::{self, Rounding},
 };
 use crate::manifest::selector;
 use serde_json::Value;
@@ -15,70 +17,77 @@ use std::{collections::BTreeMap, sync::Arc};
 
 pub(super) fn reconcile(context: &Context<'_>) {
     for budget in context.store.list("PodDisruptionBudget", None) {
-        let standing = Standing::of(context.store, &budget);
-        let Standing { expected, healthy, desired } = standing;
-        context.update(&budget, |budget| {
-            let generation = budget["metadata"]["generation"].clone();
-            let status = [
-                ("expectedPods", expected),
-                ("currentHealthy", healthy),
-                ("desiredHealthy", desired),
-                ("disruptionsAllowed", standing.allowed()),
-            ];
-            for (field, pods) in status {
-                json::set(budget, &format!("/status/{field}"), pods.into());
-            }
-            json::set(budget, "/status/observedGeneration", generation);
-            let (allowed, reason) = if standing.allowed() > 0 {
-                ("True", "SufficientPods")
-            } else {
-                ("False", "InsufficientPods")
-            };
-            json::set_condition(budget, "DisruptionAllowed", allowed, reason, "");
-        });
+        let status = Standing::of(context.store, &budget);
+        context.update(&budget, |budget| write_status(budget, status));
     }
 }
 
-/// How a budget stands, in pods.
+fn write_status(budget: &mut Value, status: Standing) {
+    let counts = [
+        ("expectedPods", status.expected),
+        ("currentHealthy", status.healthy),
+        ("desiredHealthy", status.desired),
+        ("disruptionsAllowed", status.allowed()),
+    ];
+    for (field, count) in counts {
+        json::set(budget, &format!("/status/{field}"), count.into());
+    }
+    let generation = budget["metadata"]["generation"].clone();
+    json::set(budget, "/status/observedGeneration", generation);
+
+    if status.allowed() > 0 {
+        json::set_condition(budget, "DisruptionAllowed", "True", "SufficientPods", "");
+    } else {
+        json::set_condition(budget, "DisruptionAllowed", "False", "InsufficientPods", "");
+    }
+}
+
+/// The pod counts of a PodDisruptionBudget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in super::super) struct Standing {
-    /// As many as there should be.
+    /// Pods that should exist.
     pub(in super::super) expected: i64,
-    /// Ready, and not being deleted.
+    /// Pods that are ready and not being deleted.
     pub(in super::super) healthy: i64,
-    /// As many must stay.
+    /// Pods that must stay healthy.
     pub(in super::super) desired: i64,
 }
 
 impl Standing {
-    /// As the disruption controller reckons:
-    /// <https://kubernetes.io/docs/tasks/run-application/configure-pdb/>. A share is rounded up.
+    /// Counts as the disruption controller of Kubernetes does. Percentages are rounded up. See
+    /// <https://kubernetes.io/docs/tasks/run-application/configure-pdb/>.
     pub(in super::super) fn of(store: &Store, budget: &Value) -> Self {
-        let selected = selected(store, budget);
-        let healthy = count(
-            selected.iter().filter(|pod| pods::is_ready(pod) && !pods::is_terminating(pod)).count(),
-        );
-        let asked = |field: &str| budget["spec"].get(field).filter(|value| !value.is_null());
-        // What has no scale cannot be reckoned, and neither can a budget that asks for nothing:
-        // then no pod may go.
-        let scale = scale(store, &selected).unwrap_or(0);
-        let share = |asked: &Value| rollout::share(asked, scale, true).unwrap_or(0);
-        let (expected, desired) = match (asked("maxUnavailable"), asked("minAvailable")) {
-            (Some(most), _) => (scale, (scale - share(most)).max(0)),
-            (None, Some(least)) if least.is_number() => (count(selected.len()), share(least)),
-            (None, Some(least)) => (scale, share(least)),
-            (None, None) => (0, 0),
-        };
-        Self { expected, healthy, desired }
+        let selected = selected_pods(store, budget);
+        let healthy_pods =
+            selected.iter().filter(|pod| pods::is_ready(pod) && !pods::is_terminating(pod));
+        let healthy = to_i64(healthy_pods.count());
+
+        // No pod may be evicted if the scale is needed but unknown, or if the budget sets neither
+        // of its two fields.
+        let scale = total_scale(store, &selected).unwrap_or(0);
+        let resolve = |setting: &Value| rollout::share(setting, scale, Rounding::Up).unwrap_or(0);
+        let max_unavailable = &budget["spec"]["maxUnavailable"];
+        let min_available = &budget["spec"]["minAvailable"];
+
+        if !max_unavailable.is_null() {
+            let desired = (scale - resolve(max_unavailable)).max(0);
+            Self { expected: scale, healthy, desired }
+        } else if min_available.is_number() {
+            Self { expected: to_i64(selected.len()), healthy, desired: resolve(min_available) }
+        } else if !min_available.is_null() {
+            Self { expected: scale, healthy, desired: resolve(min_available) }
+        } else {
+            Self { expected: 0, healthy, desired: 0 }
+        }
     }
 
-    /// How many more may be taken away now.
+    /// Returns how many more pods may be evicted now.
     pub(in super::super) fn allowed(self) -> i64 {
         if self.expected > 0 { (self.healthy - self.desired).max(0) } else { 0 }
     }
 }
 
-/// The budgets that select a pod.
+/// Returns the budgets that select a pod.
 pub(in super::super) fn budgets_of(store: &Store, pod: &Value) -> Vec<Arc<Value>> {
     let budgets = store.list("PodDisruptionBudget", Some(text(pod, "/metadata/namespace")));
     budgets
@@ -87,39 +96,39 @@ pub(in super::super) fn budgets_of(store: &Store, pod: &Value) -> Vec<Arc<Value>
         .collect()
 }
 
-fn selected(store: &Store, budget: &Value) -> Vec<Arc<Value>> {
-    let all = store.list("Pod", Some(text(budget, "/metadata/namespace")));
-    all.into_iter()
+fn selected_pods(store: &Store, budget: &Value) -> Vec<Arc<Value>> {
+    let pods = store.list("Pod", Some(text(budget, "/metadata/namespace")));
+    pods.into_iter()
         .filter(|pod| selector::matches(&budget["spec"]["selector"], labels(pod)))
         .collect()
 }
 
-/// As many pods as their controllers are to have: a ReplicaSet's own, or those of the Deployment
-/// above it. `None` where a pod has no controller, or one without a number of replicas, as a
+/// Sums the replicas of the workloads that control the pods. A Deployment counts in place of its
+/// ReplicaSets. Returns `None` if a pod has no controller, or one without replicas, such as a
 /// DaemonSet.
-fn scale(store: &Store, selected: &[Arc<Value>]) -> Option<i64> {
-    let mut scales = BTreeMap::new();
+fn total_scale(store: &Store, selected: &[Arc<Value>]) -> Option<i64> {
+    let mut replicas_by_uid = BTreeMap::new();
     for pod in selected {
         let namespace = text(pod, "/metadata/namespace");
-        let above = |object: &Value| {
-            let owner = json::controller(object)?;
-            store.get(&json::key_of(text(owner, "/kind"), namespace, text(owner, "/name")))
-        };
-        let owner = above(pod)?;
-        let top = above(&owner).unwrap_or(owner);
-        if !matches!(text(&top, "/kind"), "Deployment" | "ReplicaSet" | "StatefulSet") {
+        let owner = get_controller(store, namespace, pod)?;
+        let workload = get_controller(store, namespace, &owner).unwrap_or(owner);
+        if !matches!(text(&workload, "/kind"), "Deployment" | "ReplicaSet" | "StatefulSet") {
             return None;
         }
-        scales.insert(
-            text(&top, "/metadata/uid").to_owned(),
-            number(&top, "/spec/replicas").unwrap_or(1),
-        );
+
+        let replicas = number(&workload, "/spec/replicas").unwrap_or(1);
+        replicas_by_uid.insert(text(&workload, "/metadata/uid").to_owned(), replicas);
     }
-    Some(scales.values().sum())
+    Some(replicas_by_uid.values().sum())
 }
 
-fn count(pods: usize) -> i64 {
-    i64::try_from(pods).unwrap_or(i64::MAX)
+fn get_controller(store: &Store, namespace: &str, object: &Value) -> Option<Arc<Value>> {
+    let reference = json::controller(object)?;
+    store.get(&json::key_of(text(reference, "/kind"), namespace, text(reference, "/name")))
+}
+
+fn to_i64(count: usize) -> i64 {
+    i64::try_from(count).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]
@@ -134,7 +143,7 @@ mod tests {
     #[case(json!("100%"), 3, 3)]
     #[case(json!("0%"), 3, 0)]
     fn a_share_is_rounded_up(#[case] asked: Value, #[case] all: i64, #[case] pods: i64) {
-        assert_eq!(rollout::share(&asked, all, true), Some(pods));
+        assert_eq!(rollout::share(&asked, all, Rounding::Up), Some(pods));
     }
 
     #[test]

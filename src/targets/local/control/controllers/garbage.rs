@@ -1,4 +1,5 @@
-//! Deletes what has lost its owner, and what lives in a namespace that goes.
+//! The garbage collector: deletes objects whose owners are gone, and empties and removes
+//! namespaces that are being deleted.
 
 use super::{
     super::{
@@ -7,32 +8,40 @@ use super::{
     },
     Context,
 };
+use serde_json::Value;
 use std::collections::BTreeSet;
 
 pub(super) fn reconcile(context: &Context<'_>) {
-    let all = context.store.all();
-    let uids: BTreeSet<&str> = all.iter().map(|object| text(object, "/metadata/uid")).collect();
-    let going: BTreeSet<&str> = all
+    let objects = context.store.all();
+    let uids: BTreeSet<&str> = objects.iter().map(|object| text(object, "/metadata/uid")).collect();
+    let terminating_namespaces: BTreeSet<&str> = objects
         .iter()
-        .filter(|object| {
-            object["kind"] == "Namespace" && json::has(object, "/metadata/deletionTimestamp")
-        })
-        .map(|object| text(object, "/metadata/name"))
+        .filter(|object| object["kind"] == "Namespace" && is_being_deleted(object))
+        .map(|namespace| text(namespace, "/metadata/name"))
         .collect();
-    for object in &all {
-        if json::has(object, "/metadata/deletionTimestamp") {
-            continue;
-        }
-        let owners = list(object, "/metadata/ownerReferences");
-        let orphaned =
-            !owners.is_empty() && !owners.iter().any(|owner| uids.contains(text(owner, "/uid")));
-        if orphaned || going.contains(text(object, "/metadata/namespace")) {
+
+    for object in objects.iter().filter(|object| !is_being_deleted(object)) {
+        let namespace = text(object, "/metadata/namespace");
+        if is_orphaned(object, &uids) || terminating_namespaces.contains(namespace) {
             deletion::delete(context.store, object, None);
         }
     }
-    for namespace in going {
-        if !all.iter().any(|object| text(object, "/metadata/namespace") == namespace) {
+
+    for namespace in terminating_namespaces {
+        let is_empty =
+            objects.iter().all(|object| text(object, "/metadata/namespace") != namespace);
+        if is_empty {
             context.store.remove(&key_of("Namespace", "", namespace));
         }
     }
+}
+
+fn is_being_deleted(object: &Value) -> bool {
+    json::has(object, "/metadata/deletionTimestamp")
+}
+
+/// Whether the object has owner references, and none of the owners exists.
+fn is_orphaned(object: &Value, existing_uids: &BTreeSet<&str>) -> bool {
+    let owners = list(object, "/metadata/ownerReferences");
+    !owners.is_empty() && !owners.iter().any(|owner| existing_uids.contains(text(owner, "/uid")))
 }

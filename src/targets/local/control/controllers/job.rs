@@ -1,4 +1,4 @@
-//! Jobs: pods until enough of them succeeded.
+//! The Job controller: starts pods until enough of them have succeeded or too many have failed.
 
 use super::{
     super::{
@@ -10,74 +10,43 @@ use super::{
     Context,
 };
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
+
+const SOURCE: &str = "job-controller";
+const DEFAULT_BACKOFF_LIMIT: usize = 6;
+/// The wait after the first failed pod. It doubles with each further failure.
+const INITIAL_BACKOFF_SECONDS: u64 = 10;
+const MAX_BACKOFF: Duration = Duration::from_secs(360);
+/// After this many doublings, the wait is beyond [`MAX_BACKOFF`].
+const MAX_DOUBLINGS: usize = 6;
 
 pub(super) fn reconcile(context: &Context<'_>, job: &Value) {
     if holds(job, "Complete") || holds(job, "Failed") {
         return;
     }
-    let pods = pods::of(context.store, job);
-    let phase =
-        |wanted: &str| pods.iter().filter(|pod| text(pod, "/status/phase") == wanted).count();
-    let (succeeded, failed) = (phase("Succeeded"), phase("Failed"));
-    let active = pods.iter().filter(|pod| pods::is_active(pod)).count();
-    let count = |field: &str, default: usize| {
-        number(job, &format!("/spec/{field}"))
-            .map_or(default, |count| usize::try_from(count).unwrap_or(0))
-    };
-    let (completions, parallelism, limit) =
-        (count("completions", 1), count("parallelism", 1), count("backoffLimit", 6));
-    let restarts: i64 = pods
-        .iter()
-        .flat_map(|pod| json::list(pod, "/status/containerStatuses"))
-        .filter_map(|status| number(status, "/restartCount"))
-        .sum();
-    let given_up = failed > limit || usize::try_from(restarts).unwrap_or(0) > limit;
-    let mut wanted = parallelism.min(completions.saturating_sub(succeeded));
-    if given_up || job["spec"]["suspend"] == true {
-        wanted = 0;
-        for pod in pods.iter().filter(|pod| pods::is_active(pod)) {
+
+    let job_pods = pods::of(context.store, job);
+    let succeeded = count_in_phase(&job_pods, "Succeeded");
+    let failed = count_in_phase(&job_pods, "Failed");
+    let active = job_pods.iter().filter(|pod| pods::is_active(pod)).count();
+
+    let completions = spec_count(job, "completions").unwrap_or(1);
+    let parallelism = spec_count(job, "parallelism").unwrap_or(1);
+    let backoff_limit = spec_count(job, "backoffLimit").unwrap_or(DEFAULT_BACKOFF_LIMIT);
+    let exceeds_backoff_limit = failed > backoff_limit || count_restarts(&job_pods) > backoff_limit;
+    let desired = parallelism.min(completions.saturating_sub(succeeded));
+
+    if exceeds_backoff_limit || job["spec"]["suspend"] == true {
+        for pod in job_pods.iter().filter(|pod| pods::is_active(pod)) {
             pods::delete(context.store, pod, None);
         }
-    }
-    if active < wanted && backed_off(context, &pods, failed) {
-        for _ in active..wanted {
-            let mut pod =
-                pods::from_template(job, &job["spec"]["template"], &pods::generated_name(job));
-            for label in ["batch.kubernetes.io/job-name", "job-name"] {
-                json::set(
-                    &mut pod,
-                    &format!("/metadata/labels/{}", label.replace('/', "~1")),
-                    job["metadata"]["name"].clone(),
-                );
-            }
-            match pods::create(context.store, pod, context.options.toleration) {
-                Ok(pod) => {
-                    let words = format!("Created pod: {}", text(&pod, "/metadata/name"));
-                    events::record_event(
-                        context.store,
-                        job,
-                        Level::Normal,
-                        "SuccessfulCreate",
-                        &words,
-                        "job-controller",
-                    );
-                }
-                Err(refusal) => {
-                    let words = format!("Error creating: {refusal}");
-                    events::record_event_once(
-                        context.store,
-                        job,
-                        Level::Warning,
-                        "FailedCreate",
-                        &words,
-                        "job-controller",
-                    );
-                    break;
-                }
-            }
+    } else if active < desired {
+        match remaining_backoff(&job_pods, failed) {
+            Some(remaining) => context.requeue_after(remaining),
+            None => create_pods(context, job, desired - active),
         }
     }
+
     context.update(job, |job| {
         for (field, count) in [("active", active), ("succeeded", succeeded), ("failed", failed)] {
             job["status"][field] = json!(count);
@@ -85,40 +54,83 @@ pub(super) fn reconcile(context: &Context<'_>, job: &Value) {
         if !json::has(job, "/status/startTime") {
             job["status"]["startTime"] = clock::now();
         }
+
         if succeeded >= completions {
             job["status"]["completionTime"] = clock::now();
-            set_condition(
-                job,
-                "Complete",
-                "True",
-                "CompletionsReached",
-                "Reached expected number of succeeded pods",
-            );
-        } else if given_up {
-            set_condition(
-                job,
-                "Failed",
-                "True",
-                "BackoffLimitExceeded",
-                "Job has reached the specified backoff limit",
-            );
+            let message = "Reached expected number of succeeded pods";
+            set_condition(job, "Complete", "True", "CompletionsReached", message);
+        } else if exceeds_backoff_limit {
+            let message = "Job has reached the specified backoff limit";
+            set_condition(job, "Failed", "True", "BackoffLimitExceeded", message);
         }
     });
 }
 
-/// After failures a Job waits: 10 s, doubled with each, six minutes at most.
-fn backed_off(context: &Context<'_>, pods: &[std::sync::Arc<Value>], failed: usize) -> bool {
-    if failed == 0 {
-        return true;
-    }
-    let wait = Duration::from_secs(10 << (failed - 1).min(6)).min(Duration::from_secs(360));
-    let ended = pods
+/// Reads a number from the Job's spec. A negative one counts as 0.
+fn spec_count(job: &Value, field: &str) -> Option<usize> {
+    let count = number(job, &format!("/spec/{field}"))?;
+    Some(usize::try_from(count).unwrap_or(0))
+}
+
+fn count_in_phase(job_pods: &[Arc<Value>], phase: &str) -> usize {
+    job_pods.iter().filter(|pod| text(pod, "/status/phase") == phase).count()
+}
+
+fn count_restarts(job_pods: &[Arc<Value>]) -> usize {
+    let restarts: i64 = job_pods
         .iter()
         .flat_map(|pod| json::list(pod, "/status/containerStatuses"))
-        .filter_map(|status| status.pointer("/state/terminated/finishedAt"));
-    let ago = ended.map(clock::since).min().unwrap_or(wait);
-    if ago < wait {
-        context.requeue_after(wait.saturating_sub(ago));
+        .filter_map(|status| number(status, "/restartCount"))
+        .sum();
+    usize::try_from(restarts).unwrap_or(0)
+}
+
+/// Returns how much longer the Job must wait after failed pods, or `None` if it may start pods now.
+fn remaining_backoff(job_pods: &[Arc<Value>], failed: usize) -> Option<Duration> {
+    if failed == 0 {
+        return None;
     }
-    ago >= wait
+    let doublings = (failed - 1).min(MAX_DOUBLINGS);
+    let backoff = Duration::from_secs(INITIAL_BACKOFF_SECONDS << doublings).min(MAX_BACKOFF);
+
+    let since_last_exit = job_pods
+        .iter()
+        .flat_map(|pod| json::list(pod, "/status/containerStatuses"))
+        .filter_map(|status| status.pointer("/state/terminated/finishedAt"))
+        .map(clock::since)
+        .min()?;
+    if since_last_exit >= backoff {
+        return None;
+    }
+    Some(backoff.saturating_sub(since_last_exit))
+}
+
+/// Creates `count` pods, and stops at the first that is refused.
+fn create_pods(context: &Context<'_>, job: &Value, count: usize) {
+    let store = context.store;
+    for _ in 0..count {
+        match pods::create(store, job_pod(job), context.options.toleration) {
+            Ok(pod) => {
+                let message = format!("Created pod: {}", text(&pod, "/metadata/name"));
+                let reason = "SuccessfulCreate";
+                events::record_event(store, job, Level::Normal, reason, &message, SOURCE);
+            }
+            Err(refusal) => {
+                let message = format!("Error creating: {refusal}");
+                let reason = "FailedCreate";
+                events::record_event_once(store, job, Level::Warning, reason, &message, SOURCE);
+                return;
+            }
+        }
+    }
+}
+
+/// Builds a pod from the Job's template, labelled with the Job's name.
+fn job_pod(job: &Value) -> Value {
+    let mut pod = pods::from_template(job, &job["spec"]["template"], &pods::generated_name(job));
+    for label in ["batch.kubernetes.io/job-name", "job-name"] {
+        let pointer = format!("/metadata/labels/{}", label.replace('/', "~1"));
+        json::set(&mut pod, &pointer, job["metadata"]["name"].clone());
+    }
+    pod
 }

@@ -1,5 +1,8 @@
-//! The controllers of one cluster: pure functions that reconcile the store towards what was asked
-//! for.
+//! The controllers of one cluster: pure functions that reconcile the store towards the desired
+//! state.
+//!
+//! [`reconcile`] runs each controller once. A controller that waits for time to pass asks for
+//! another round with [`Context::requeue_after`].
 
 mod claims;
 mod daemon_set;
@@ -15,45 +18,57 @@ mod rollout;
 mod scheduler;
 mod stateful_set;
 
-use super::{json, node::Nodes, options::LocalOptions, store::Store};
+use super::{json, node::Nodes, options::LocalOptions, pods, store::Store};
 pub(super) use claims::admit as admit_claim;
 use serde_json::Value;
 use std::{cell::Cell, time::Duration};
 
-/// What a controller sees and may do.
+/// The state that the controllers share during one round.
 struct Context<'a> {
-    /// The objects.
     store: &'a Store,
-    /// How the cluster was made.
+    /// The options with which the cluster was started.
     options: &'a LocalOptions,
-    /// Which nodes have power.
+    /// The power state of the nodes.
     nodes: &'a Nodes,
-    wake: Cell<Option<Duration>>,
+    /// The shortest delay after which a controller has asked for another round.
+    requeue_delay: Cell<Option<Duration>>,
 }
 
 impl<'a> Context<'a> {
-    /// For one round of looks.
     fn new(store: &'a Store, options: &'a LocalOptions, nodes: &'a Nodes) -> Self {
-        Self { store, options, nodes, wake: Cell::new(None) }
+        Self { store, options, nodes, requeue_delay: Cell::new(None) }
     }
 
-    /// Asks for another look after so long, even if nothing changes.
-    fn requeue_after(&self, after: Duration) {
-        let after = after.max(Duration::from_millis(1));
-        self.wake.set(Some(self.wake.get().map_or(after, |wake| wake.min(after))));
+    /// Asks for another round after `delay`, even if no object changes.
+    fn requeue_after(&self, delay: Duration) {
+        let delay = delay.max(Duration::from_millis(1));
+        let shortest = self.requeue_delay.get().map_or(delay, |earlier| earlier.min(delay));
+        self.requeue_delay.set(Some(shortest));
     }
 
-    /// Changes the status of an object: `change` gets the whole object.
+    /// Applies `change` to the stored object, unless the object was deleted or replaced.
     fn update(&self, object: &Value, change: impl FnOnce(&mut Value)) {
         self.store.update_uid(&json::key(object), &object["metadata"]["uid"], change);
     }
 }
 
-/// Looks at one object and does what is due.
-type Look = fn(&Context<'_>, &Value);
+/// Whether the pod has been ready for `min_ready_seconds`. If it is ready but not yet for that
+/// long, asks for another round at the time when it will be.
+fn is_available_or_requeue(context: &Context<'_>, pod: &Value, min_ready_seconds: i64) -> bool {
+    match pods::is_available(pod, min_ready_seconds) {
+        Ok(is_available) => is_available,
+        Err(remaining) => {
+            context.requeue_after(remaining);
+            false
+        }
+    }
+}
 
-/// Those that look at the objects of one kind, one by one.
-const WORKLOADS: [(&str, Look); 5] = [
+/// A function that reconciles one workload.
+type Reconciler = fn(&Context<'_>, &Value);
+
+/// The controller for each kind of workload.
+const WORKLOAD_CONTROLLERS: [(&str, Reconciler); 5] = [
     ("Deployment", deployment::reconcile),
     ("ReplicaSet", replica_set::reconcile),
     ("StatefulSet", stateful_set::reconcile),
@@ -61,23 +76,24 @@ const WORKLOADS: [(&str, Look); 5] = [
     ("Job", job::reconcile),
 ];
 
-/// Every controller looks once; the answer is when to look again though nothing changes.
+/// Runs every controller once. Returns the delay after which another round is due even if no
+/// object changes, or `None` if no controller is waiting for time to pass.
 pub(super) fn reconcile(store: &Store, options: &LocalOptions, nodes: &Nodes) -> Option<Duration> {
     let context = &Context::new(store, options, nodes);
     nodes::reconcile(context);
     garbage::reconcile(context);
-    for (kind, controller) in WORKLOADS {
-        let objects = context.store.list(kind, None);
-        for object in
-            objects.iter().filter(|object| !json::has(object, "/metadata/deletionTimestamp"))
-        {
-            controller(context, object);
+
+    for (kind, controller) in WORKLOAD_CONTROLLERS {
+        for workload in context.store.list(kind, None) {
+            if !json::has(&workload, "/metadata/deletionTimestamp") {
+                controller(context, &workload);
+            }
         }
     }
-    for controller in
-        [disruption::reconcile, scheduler::reconcile, claims::reconcile, endpoints::reconcile]
-    {
-        controller(context);
-    }
-    context.wake.get()
+
+    disruption::reconcile(context);
+    scheduler::reconcile(context);
+    claims::reconcile(context);
+    endpoints::reconcile(context);
+    context.requeue_delay.get()
 }

@@ -1,4 +1,4 @@
-//! Which nodes a pod or a volume selects.
+//! Matches nodes against the node affinity of a pod or a PersistentVolume.
 
 use super::super::json::{labels, list};
 use crate::manifest::selector;
@@ -11,13 +11,20 @@ pub(super) fn volume_is_for(volume: &Value, node: &Value) -> bool {
         .is_none_or(|required| node_matches(required, node))
 }
 
-/// Whether a node selector (`nodeSelectorTerms`) chooses the node.
-pub(super) fn node_matches(selector: &Value, node: &Value) -> bool {
+/// Whether the node matches any of the selector's `nodeSelectorTerms`.
+pub(super) fn node_matches(node_selector: &Value, node: &Value) -> bool {
+    list(node_selector, "/nodeSelectorTerms").iter().any(|term| term_matches(term, node))
+}
+
+/// Whether the node meets all requirements of a term. An empty term matches no node.
+fn term_matches(term: &Value, node: &Value) -> bool {
+    let on_labels = list(term, "/matchExpressions");
+    let on_fields = list(term, "/matchFields");
+    if on_labels.is_empty() && on_fields.is_empty() {
+        return false;
+    }
+
     let fields = Map::from_iter([("metadata.name".to_owned(), node["metadata"]["name"].clone())]);
-    list(selector, "/nodeSelectorTerms").iter().any(|term| {
-        let (expressions, by_field) = (list(term, "/matchExpressions"), list(term, "/matchFields"));
-        (!expressions.is_empty() || !by_field.is_empty())
-            && expressions.iter().all(|expression| selector::meets(expression, labels(node)))
-            && by_field.iter().all(|expression| selector::meets(expression, &fields))
-    })
+    on_labels.iter().all(|requirement| selector::meets(requirement, labels(node)))
+        && on_fields.iter().all(|requirement| selector::meets(requirement, &fields))
 }

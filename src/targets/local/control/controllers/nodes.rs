@@ -1,5 +1,5 @@
-//! Nodes that stopped posting: marked, tainted, and their pods sent away when their tolerations
-//! end.
+//! The node lifecycle controller: marks and taints nodes that have stopped posting their status,
+//! and evicts pods whose tolerations have run out.
 
 use super::{
     super::{
@@ -11,126 +11,125 @@ use super::{
     Context,
 };
 use serde_json::{Value, json};
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+const SOURCE: &str = "node-controller";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 pub(super) fn reconcile(context: &Context<'_>) {
+    let grace = context.options.monitor_grace;
     for node in context.store.list("Node", None) {
-        let name = text(&node, "/metadata/name");
-        match context.nodes.silent_for(name) {
-            None => awake(context, &node),
-            Some(silent) if silent < context.options.monitor_grace => {
-                context.requeue_after(context.options.monitor_grace.saturating_sub(silent));
+        match context.nodes.silent_for(text(&node, "/metadata/name")) {
+            None => mark_ready(context, &node),
+            Some(silence) if silence < grace => {
+                context.requeue_after(grace.saturating_sub(silence));
             }
-            Some(_) => silent(context, &node),
+            Some(_) => mark_unreachable(context, &node),
         }
     }
+
+    // The nodes are listed again to see the taints that were just added or removed.
     for node in context.store.list("Node", None) {
-        evict(context, &node);
+        let taints = list(&node, "/spec/taints");
+        for taint in taints.iter().filter(|taint| taint["effect"] == "NoExecute") {
+            for pod in pods_on(context, &node) {
+                evict_if_due(context, &pod, &node, taint);
+            }
+        }
     }
 }
 
-fn awake(context: &Context<'_>, node: &Value) {
-    if holds(node, "Ready")
-        && list(node, "/spec/taints").iter().all(|taint| text(taint, "/key") != UNREACHABLE)
-    {
+fn mark_ready(context: &Context<'_>, node: &Value) {
+    if holds(node, "Ready") && !list(node, "/spec/taints").iter().any(is_unreachable_taint) {
         return;
     }
+
     context.update(node, |node| {
         set_condition(node, "Ready", "True", "KubeletReady", "kubelet is posting ready status");
-        list_mut(entry(&mut node["spec"], "taints"))
-            .retain(|taint| text(taint, "/key") != UNREACHABLE);
+        list_mut(entry(&mut node["spec"], "taints")).retain(|taint| !is_unreachable_taint(taint));
     });
-    record_event(context, node, "NodeReady", "kubelet");
+    record_node_status(context, node, "NodeReady", "kubelet");
 }
 
-fn silent(context: &Context<'_>, node: &Value) {
+fn is_unreachable_taint(taint: &Value) -> bool {
+    text(taint, "/key") == UNREACHABLE
+}
+
+/// Taints a node that was ready, and marks it and its pods as not ready.
+fn mark_unreachable(context: &Context<'_>, node: &Value) {
     if !holds(node, "Ready") {
         return;
     }
-    let name = text(node, "/metadata/name");
+
     context.update(node, |node| {
-        set_condition(
-            node,
-            "Ready",
-            "Unknown",
-            "NodeStatusUnknown",
-            "Kubelet stopped posting node status.",
-        );
+        let message = "Kubelet stopped posting node status.";
+        set_condition(node, "Ready", "Unknown", "NodeStatusUnknown", message);
         for effect in ["NoSchedule", "NoExecute"] {
             let taint = json!({ "key": UNREACHABLE, "effect": effect, "timeAdded": clock::now() });
             list_mut(entry(&mut node["spec"], "taints")).push(taint);
         }
     });
-    record_event(context, node, "NodeNotReady", "node-controller");
-    for pod in context
-        .store
-        .list("Pod", None)
-        .iter()
-        .filter(|pod| text(pod, "/spec/nodeName") == name && pods::is_ready(pod))
-    {
+    record_node_status(context, node, "NodeNotReady", SOURCE);
+
+    for pod in pods_on(context, node).iter().filter(|pod| pods::is_ready(pod)) {
         context.update(pod, |pod| set_condition(pod, "Ready", "False", "", ""));
-        events::record_event(
-            context.store,
-            pod,
-            Level::Warning,
-            "NodeNotReady",
-            "Node is not ready",
-            "node-controller",
-        );
+        let message = "Node is not ready";
+        events::record_event(context.store, pod, Level::Warning, "NodeNotReady", message, SOURCE);
     }
 }
 
-fn record_event(context: &Context<'_>, node: &Value, status: &str, source: &str) {
-    let words = format!("Node {} status is now: {status}", text(node, "/metadata/name"));
-    events::record_event(context.store, node, Level::Normal, status, &words, source);
+fn record_node_status(context: &Context<'_>, node: &Value, status: &str, source: &str) {
+    let message = format!("Node {} status is now: {status}", text(node, "/metadata/name"));
+    events::record_event(context.store, node, Level::Normal, status, &message, source);
 }
 
-/// Deletes the pods that do not bear a `NoExecute` taint (any longer).
-fn evict(context: &Context<'_>, node: &Value) {
-    let name = text(node, "/metadata/name");
-    for taint in list(node, "/spec/taints").iter().filter(|taint| taint["effect"] == "NoExecute") {
-        for pod in
-            context.store.list("Pod", None).iter().filter(|pod| text(pod, "/spec/nodeName") == name)
-        {
-            let borne = taint::tolerates(pod, taint);
-            if text(taint, "/key") == OUT_OF_SERVICE && borne.is_none() && !holds(node, "Ready") {
-                // The operator vouches that the node is off: its pods are let go without a
-                // kubelet's word.
-                pods::delete(context.store, pod, Some(0));
-                continue;
-            }
-            if pods::is_terminating(pod) {
-                continue;
-            }
-            let since = clock::since(&taint["timeAdded"]);
-            let limit = match borne {
-                None => Duration::ZERO,
-                Some(toleration) => match number(toleration, "/tolerationSeconds") {
-                    None => continue,
-                    Some(seconds) => Duration::from_secs(u64::try_from(seconds).unwrap_or(0)),
-                },
-            };
-            if since < limit {
-                context.requeue_after(limit.saturating_sub(since));
-                continue;
-            }
-            let words = format!(
-                "Marking for deletion Pod {}/{}",
-                text(pod, "/metadata/namespace"),
-                text(pod, "/metadata/name")
-            );
-            events::record_event(
-                context.store,
-                pod,
-                Level::Normal,
-                "TaintManagerEviction",
-                &words,
-                "taint-eviction-controller",
-            );
-            pods::delete(context.store, pod, None);
+fn pods_on(context: &Context<'_>, node: &Value) -> Vec<Arc<Value>> {
+    let node_name = text(node, "/metadata/name");
+    let all_pods = context.store.list("Pod", None);
+    all_pods.into_iter().filter(|pod| text(pod, "/spec/nodeName") == node_name).collect()
+}
+
+/// Deletes the pod if it does not tolerate a `NoExecute` taint of its node, or no longer does.
+fn evict_if_due(context: &Context<'_>, pod: &Value, node: &Value, taint: &Value) {
+    let toleration = taint::tolerates(pod, taint);
+    let is_out_of_service = text(taint, "/key") == OUT_OF_SERVICE && !holds(node, "Ready");
+    if is_out_of_service && toleration.is_none() {
+        // With this taint the operator confirms that the node is off, so its pods are removed
+        // without waiting for the kubelet.
+        pods::delete(context.store, pod, Some(0));
+        return;
+    }
+    if pods::is_terminating(pod) {
+        return;
+    }
+
+    let tainted_for = clock::since(&taint["timeAdded"]);
+    let tolerated_for = match toleration {
+        None => Duration::ZERO,
+        Some(toleration) => {
+            // A toleration without a time limit lasts forever.
+            let Some(seconds) = number(toleration, "/tolerationSeconds") else { return };
+            Duration::from_secs(u64::try_from(seconds).unwrap_or(0))
         }
+    };
+    if tainted_for < tolerated_for {
+        context.requeue_after(tolerated_for.saturating_sub(tainted_for));
+        return;
     }
+
+    let message = format!(
+        "Marking for deletion Pod {}/{}",
+        text(pod, "/metadata/namespace"),
+        text(pod, "/metadata/name")
+    );
+    events::record_event(
+        context.store,
+        pod,
+        Level::Normal,
+        "TaintManagerEviction",
+        &message,
+        "taint-eviction-controller",
+    );
+    pods::delete(context.store, pod, None);
 }

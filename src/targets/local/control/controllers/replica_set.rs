@@ -1,12 +1,13 @@
-//! ReplicaSets: as many pods as asked for.
+//! The ReplicaSet controller: creates and deletes pods until `spec.replicas` of them are active.
 
 use super::{
     super::{
         events::{self, Level},
-        json::{self, condition, labels, map, number, set_condition, text},
+        json::{self, labels, map, number, set_condition, text},
         pods,
+        store::Refusal,
     },
-    Context,
+    Context, is_available_or_requeue,
 };
 use crate::manifest::selector;
 use serde_json::{Value, json};
@@ -15,96 +16,103 @@ use std::sync::Arc;
 const SOURCE: &str = "replicaset-controller";
 
 pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
-    let wanted = usize::try_from(number(set, "/spec/replicas").unwrap_or(1)).unwrap_or(0);
-    let mut active: Vec<Arc<Value>> =
-        pods::of(context.store, set).into_iter().filter(|pod| pods::is_active(pod)).collect();
+    let desired = usize::try_from(number(set, "/spec/replicas").unwrap_or(1)).unwrap_or(0);
+    let mut active = pods::of(context.store, set);
+    active.retain(|pod| pods::is_active(pod));
+
     let mut failure = None;
-    for _ in active.len()..wanted {
-        let pod = pods::from_template(set, &set["spec"]["template"], &pods::generated_name(set));
-        match pods::create(context.store, pod, context.options.toleration) {
-            Ok(pod) => {
-                let words = format!("Created pod: {}", text(&pod, "/metadata/name"));
-                events::record_event(
-                    context.store,
-                    set,
-                    Level::Normal,
-                    "SuccessfulCreate",
-                    &words,
-                    SOURCE,
-                );
-                active.push(pod);
-            }
+    while active.len() < desired {
+        match create_pod(context, set) {
+            Ok(pod) => active.push(pod),
             Err(refusal) => {
-                events::record_event_once(
-                    context.store,
-                    set,
-                    Level::Warning,
-                    "FailedCreate",
-                    &format!("Error creating: {refusal}"),
-                    SOURCE,
-                );
                 failure = Some(refusal.to_string());
                 break;
             }
         }
     }
-    if active.len() > wanted {
-        active.sort_by_key(|pod| keeping_order(pod));
-        for pod in active.split_off(wanted) {
-            pods::delete(context.store, &pod, None);
-            let words = format!("Deleted pod: {}", text(&pod, "/metadata/name"));
-            events::record_event(
-                context.store,
-                set,
-                Level::Normal,
-                "SuccessfulDelete",
-                &words,
-                SOURCE,
-            );
+
+    if active.len() > desired {
+        active.sort_by_key(|pod| DeletionRank::for_pod(pod));
+        for pod in active.split_off(desired) {
+            delete_pod(context, set, &pod);
         }
     }
-    let ready = active.iter().filter(|pod| pods::is_ready(pod)).count();
-    let seconds = number(set, "/spec/minReadySeconds").unwrap_or(0);
-    let available = active.iter().filter(|pod| {
-        pods::is_available(pod, seconds).unwrap_or_else(|missing| {
-            context.requeue_after(missing);
-            false
-        })
-    });
-    let available = available.count();
-    let wanted = map(set, "/spec/template/metadata/labels");
-    let labelled = active.iter().filter(|pod| selector::holds(wanted, labels(pod))).count();
-    context.update(set, |set| {
-        for (field, count) in [
-            ("replicas", active.len()),
-            ("fullyLabeledReplicas", labelled),
-            ("readyReplicas", ready),
-            ("availableReplicas", available),
-        ] {
-            set["status"][field] = json!(count);
+
+    update_status(context, set, &active, failure.as_deref());
+}
+
+fn create_pod(context: &Context<'_>, set: &Value) -> Result<Arc<Value>, Refusal> {
+    let store = context.store;
+    let pod = pods::from_template(set, &set["spec"]["template"], &pods::generated_name(set));
+    let created = pods::create(store, pod, context.options.toleration);
+
+    match &created {
+        Ok(pod) => {
+            let message = format!("Created pod: {}", text(pod, "/metadata/name"));
+            events::record_event(store, set, Level::Normal, "SuccessfulCreate", &message, SOURCE);
         }
+        Err(refusal) => {
+            let message = format!("Error creating: {refusal}");
+            events::record_event_once(store, set, Level::Warning, "FailedCreate", &message, SOURCE);
+        }
+    }
+    created
+}
+
+fn delete_pod(context: &Context<'_>, set: &Value, pod: &Value) {
+    pods::delete(context.store, pod, None);
+    let message = format!("Deleted pod: {}", text(pod, "/metadata/name"));
+    events::record_event(context.store, set, Level::Normal, "SuccessfulDelete", &message, SOURCE);
+}
+
+/// `failure` is the reason why a pod could not be created in this round.
+fn update_status(context: &Context<'_>, set: &Value, active: &[Arc<Value>], failure: Option<&str>) {
+    let ready = active.iter().filter(|pod| pods::is_ready(pod)).count();
+    let min_ready_seconds = number(set, "/spec/minReadySeconds").unwrap_or(0);
+    let available = active
+        .iter()
+        .filter(|pod| is_available_or_requeue(context, pod, min_ready_seconds))
+        .count();
+    let template_labels = map(set, "/spec/template/metadata/labels");
+    let fully_labeled =
+        active.iter().filter(|pod| selector::holds(template_labels, labels(pod))).count();
+
+    context.update(set, |set| {
+        set["status"]["replicas"] = json!(active.len());
+        set["status"]["fullyLabeledReplicas"] = json!(fully_labeled);
+        set["status"]["readyReplicas"] = json!(ready);
+        set["status"]["availableReplicas"] = json!(available);
         set["status"]["observedGeneration"] = set["metadata"]["generation"].clone();
-        match &failure {
-            Some(words) => set_condition(set, "ReplicaFailure", "True", "FailedCreate", words),
-            None if condition(set, "ReplicaFailure").is_some() => {
-                json::clear_condition(set, "ReplicaFailure");
-            }
-            None => {}
+
+        match failure {
+            Some(message) => set_condition(set, "ReplicaFailure", "True", "FailedCreate", message),
+            None => json::clear_condition(set, "ReplicaFailure"),
         }
     });
 }
 
-/// Those that are kept come first: scheduled, running, ready, older.
-fn keeping_order(pod: &Value) -> (bool, u8, bool, String) {
-    let phase = match text(pod, "/status/phase") {
-        "Running" => 0,
-        "Unknown" => 1,
-        _ => 2,
-    };
-    (
-        text(pod, "/spec/nodeName").is_empty(),
-        phase,
-        !pods::is_ready(pod),
-        text(pod, "/metadata/creationTimestamp").to_owned(),
-    )
+/// Orders pods for scaling down: the greatest are deleted, so scheduled, running, ready and older
+/// pods are kept. The fields are compared from top to bottom.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct DeletionRank {
+    is_unscheduled: bool,
+    phase: u8,
+    is_not_ready: bool,
+    created_at: String,
+}
+
+impl DeletionRank {
+    fn for_pod(pod: &Value) -> Self {
+        let phase = match text(pod, "/status/phase") {
+            "Running" => 0,
+            "Unknown" => 1,
+            _ => 2,
+        };
+        Self {
+            is_unscheduled: text(pod, "/spec/nodeName").is_empty(),
+            phase,
+            is_not_ready: !pods::is_ready(pod),
+            created_at: text(pod, "/metadata/creationTimestamp").to_owned(),
+        }
+    }
 }

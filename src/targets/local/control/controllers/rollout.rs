@@ -1,87 +1,105 @@
-//! The arithmetic of a Deployment's rollout.
+//! The arithmetic of a Deployment's rollout: how far the new ReplicaSet may grow and the old ones
+//! may shrink in one step.
 
 use serde_json::Value;
 
-/// The limits of a rolling update for a number of replicas: how many more, how many fewer.
+/// How far a rollout may deviate from the desired number of replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Limits {
-    /// Pods beyond the wanted number.
+    /// How many pods may exist beyond the desired number.
     pub(super) surge: i64,
-    /// Pods that may be missing.
+    /// How many pods may be unavailable.
     pub(super) unavailable: i64,
 }
 
 impl Limits {
-    /// From `maxSurge` (rounded up) and `maxUnavailable` (rounded down); both zero would never
-    /// move, so one may then be missing.
+    /// Resolves `maxSurge` (rounded up) and `maxUnavailable` (rounded down).
     pub(super) fn of(replicas: i64, strategy: &Value) -> Self {
         if strategy["type"] == "Recreate" {
             return Self { surge: 0, unavailable: replicas };
         }
-        let surge = share(&strategy["rollingUpdate"]["maxSurge"], replicas, true).unwrap_or(1);
-        let unavailable = share(&strategy["rollingUpdate"]["maxUnavailable"], replicas, false)
-            .unwrap_or(1)
-            .min(replicas);
+
+        let settings = &strategy["rollingUpdate"];
+        let surge = share(&settings["maxSurge"], replicas, Rounding::Up).unwrap_or(1);
+        let unavailable =
+            share(&settings["maxUnavailable"], replicas, Rounding::Down).unwrap_or(1).min(replicas);
+
+        // With both limits at zero, the rollout could never move.
         if surge == 0 && unavailable == 0 {
-            Self { surge, unavailable: 1 }
-        } else {
-            Self { surge, unavailable }
+            return Self { surge, unavailable: 1 };
         }
+        Self { surge, unavailable }
     }
 }
 
-/// A number, or a percentage of `whole`.
-pub(super) fn share(value: &Value, whole: i64, up: bool) -> Option<i64> {
+/// How a percentage is rounded to a whole number of pods.
+#[derive(Clone, Copy)]
+pub(super) enum Rounding {
+    Up,
+    Down,
+}
+
+/// Resolves a field that holds a number or a percentage of `total`. Returns `None` if it holds
+/// neither.
+pub(super) fn share(value: &Value, total: i64, rounding: Rounding) -> Option<i64> {
     match value {
         Value::Number(number) => number.as_i64(),
         Value::String(text) => {
             let percent: i64 = text.strip_suffix('%')?.parse().ok()?;
-            let product = percent * whole;
-            Some(if up { (product + 99).div_euclid(100) } else { product.div_euclid(100) })
+            let hundredths = percent * total;
+            Some(match rounding {
+                Rounding::Up => (hundredths + 99).div_euclid(100),
+                Rounding::Down => hundredths.div_euclid(100),
+            })
         }
         _ => None,
     }
 }
 
-/// A ReplicaSet as the arithmetic sees it.
+/// The pod counts of one ReplicaSet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Set {
     /// `spec.replicas`.
     pub(super) wanted: i64,
-    /// Available pods.
+    /// `status.availableReplicas`.
     pub(super) available: i64,
 }
 
-/// How many pods the new set gets, given all pods there are in the old ones.
-pub(super) fn new_size(replicas: i64, limits: Limits, new: i64, old: i64) -> i64 {
-    if new >= replicas {
+/// Returns the next size of the new ReplicaSet, given its `current` size and the total size of the
+/// old ones.
+pub(super) fn new_size(replicas: i64, limits: Limits, current: i64, old_total: i64) -> i64 {
+    if current >= replicas {
         return replicas;
     }
-    let room = replicas + limits.surge - (new + old);
-    if room <= 0 { new } else { new + room.min(replicas - new) }
+    let headroom = replicas + limits.surge - (current + old_total);
+    if headroom <= 0 { current } else { current + headroom.min(replicas - current) }
 }
 
-/// The sizes of the old sets (oldest first) after one step down: the unhealthy go first, then as
-/// many as availability leaves.
+/// Returns the sizes of the old ReplicaSets (oldest first) after one step of scaling down.
 pub(super) fn old_sizes(replicas: i64, limits: Limits, new: Set, old: &[Set]) -> Vec<i64> {
     let mut sizes: Vec<i64> = old.iter().map(|set| set.wanted).collect();
-    let all: i64 = new.wanted + sizes.iter().sum::<i64>();
-    let least = replicas - limits.unavailable;
-    let mut may_go = all - least - (new.wanted - new.available).max(0);
-    if may_go <= 0 {
+    let total = new.wanted + sizes.iter().sum::<i64>();
+    let min_available = replicas - limits.unavailable;
+    let new_unavailable = (new.wanted - new.available).max(0);
+    let mut removable = total - min_available - new_unavailable;
+    if removable <= 0 {
         return sizes;
     }
+
+    // Unhealthy pods go first.
     for (size, set) in sizes.iter_mut().zip(old) {
-        let unhealthy = (*size - set.available).clamp(0, may_go);
+        let unhealthy = (*size - set.available).clamp(0, removable);
         *size -= unhealthy;
-        may_go -= unhealthy;
+        removable -= unhealthy;
     }
-    let available: i64 = new.available + old.iter().map(|set| set.available).sum::<i64>();
-    let mut may_go = available - least;
+
+    // Then as many more as leave the minimum available.
+    let available = new.available + old.iter().map(|set| set.available).sum::<i64>();
+    let mut spare = available - min_available;
     for size in &mut sizes {
-        let gone = (*size).clamp(0, may_go.max(0));
-        *size -= gone;
-        may_go -= gone;
+        let removed = (*size).clamp(0, spare.max(0));
+        *size -= removed;
+        spare -= removed;
     }
     sizes
 }

@@ -1,5 +1,8 @@
-//! StatefulSets: pods with an ordinal, a name and claims of their own, in order unless they are
-//! `Parallel`.
+//! The StatefulSet controller: runs one pod for each ordinal, with a stable name and its own
+//! claims.
+//!
+//! Pods are created and deleted one at a time, unless `podManagementPolicy` is `Parallel`. Each
+//! version of the pod template is kept in a ControllerRevision.
 
 use super::{
     super::{
@@ -9,280 +12,387 @@ use super::{
         pods, random,
         store::Refusal,
     },
-    Context,
+    Context, claims, is_available_or_requeue,
 };
-use serde_json::{Map, Value, json};
-use std::{collections::BTreeMap, sync::Arc};
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 const SOURCE: &str = "statefulset-controller";
-const REVISION: &str = "/metadata/labels/controller-revision-hash";
+const REVISION_LABEL: &str = "/metadata/labels/controller-revision-hash";
 
-pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
-    let update = revision_of(context, set);
-    let current = Some(text(set, "/status/currentRevision"))
-        .filter(|name| !name.is_empty())
-        .unwrap_or(&update);
-    step(context, set, current, &update);
-    status(context, set, current, &update);
+type PodsByOrdinal = BTreeMap<i64, Arc<Value>>;
+
+/// The names of the two ControllerRevisions between which a StatefulSet rolls.
+#[derive(Clone, Copy)]
+struct RevisionNames<'a> {
+    /// The revision that the pods had before the rollout.
+    current: &'a str,
+    /// The revision with the template that is in the spec now.
+    update: &'a str,
 }
 
-/// One step towards what is wanted: with ordered pods at most one change at a time.
-fn step(context: &Context<'_>, set: &Value, current: &str, update: &str) {
-    let ordered = set["spec"]["podManagementPolicy"] != "Parallel";
-    let start = number(set, "/spec/ordinals/start").unwrap_or(0);
-    let end = start + number(set, "/spec/replicas").unwrap_or(1);
-    let rolling = set["spec"]["updateStrategy"]["type"] == "RollingUpdate";
-    let partition = if rolling {
-        start + number(set, "/spec/updateStrategy/rollingUpdate/partition").unwrap_or(0)
-    } else {
-        i64::MIN
+pub(super) fn reconcile(context: &Context<'_>, set: &Value) {
+    let update = ensure_revision(context, set);
+    let current = match text(set, "/status/currentRevision") {
+        "" => update.as_str(),
+        current => current,
     };
-    let mut pods: BTreeMap<i64, Arc<Value>> = pods::of(context.store, set)
+    let revisions = RevisionNames { current, update: &update };
+
+    sync_pods(context, set, revisions);
+    update_status(context, set, revisions);
+    delete_scaled_down_claims(context, set);
+}
+
+/// Moves the pods one step towards the spec. With ordered pods, makes at most one change.
+fn sync_pods(context: &Context<'_>, set: &Value, revisions: RevisionNames<'_>) {
+    let existing: PodsByOrdinal = pods::of(context.store, set)
         .into_iter()
-        .filter_map(|pod| Some((ordinal(set, &pod)?, pod)))
+        .filter_map(|pod| Some((pod_ordinal(set, &pod)?, pod)))
         .collect();
-    for ordinal in start..end {
-        let revision = if ordinal < partition { current } else { update };
-        match pods.get(&ordinal) {
+
+    if !create_missing_pods(context, set, &existing, revisions) {
+        return;
+    }
+
+    let ordinals = desired_ordinals(set);
+    for (ordinal, pod) in existing.iter().rev() {
+        if ordinals.contains(ordinal) {
+            continue;
+        }
+        if !pods::is_terminating(pod) {
+            delete_pod(context, set, pod);
+        }
+        if is_ordered(set) {
+            return;
+        }
+    }
+
+    if is_rolling_update(set) {
+        delete_next_outdated_pod(context, set, &existing, revisions.update);
+    }
+}
+
+/// Creates the pods that are missing or have ended, from the lowest ordinal up. Returns whether
+/// this round may go on to scale down and to update pods.
+fn create_missing_pods(
+    context: &Context<'_>,
+    set: &Value,
+    existing: &PodsByOrdinal,
+    revisions: RevisionNames<'_>,
+) -> bool {
+    let ordered = is_ordered(set);
+    let partition = partition(set);
+
+    for ordinal in desired_ordinals(set) {
+        let revision = if ordinal < partition { revisions.current } else { revisions.update };
+        let may_go_on = match existing.get(&ordinal) {
             Some(pod) if pods::is_finished(pod) => {
                 // A pod that ended is replaced; that is not a rollout.
                 pods::delete(context.store, pod, None);
-                create(context, set, ordinal, revision);
-                if ordered {
-                    return;
-                }
+                create_pod(context, set, ordinal, revision);
+                !ordered
             }
             Some(pod) => {
-                claims(context, set, ordinal);
-                if ordered && !settled(context, set, pod) {
-                    return;
-                }
+                ensure_claims(context, set, ordinal);
+                !ordered || is_settled(context, set, pod)
             }
             None => {
-                if !create(context, set, ordinal, revision) || ordered {
-                    return;
-                }
+                let is_created = create_pod(context, set, ordinal, revision);
+                is_created && !ordered
             }
+        };
+        if !may_go_on {
+            return false;
         }
     }
-    for (_, pod) in pods.iter().rev().filter(|(ordinal, _)| !(start..end).contains(*ordinal)) {
-        if !pods::is_terminating(pod) {
-            delete(context, set, pod);
+    true
+}
+
+/// Takes one step of a rolling update, from the highest ordinal down to the partition. An outdated
+/// pod is deleted only once all pods above it have settled.
+fn delete_next_outdated_pod(
+    context: &Context<'_>,
+    set: &Value,
+    existing: &PodsByOrdinal,
+    update_revision: &str,
+) {
+    let ordinals = desired_ordinals(set);
+    let partition = partition(set);
+
+    for (ordinal, pod) in existing.iter().rev() {
+        if !ordinals.contains(ordinal) || *ordinal < partition {
+            continue;
         }
-        if ordered {
+        if text(pod, REVISION_LABEL) != update_revision && !pods::is_terminating(pod) {
+            delete_pod(context, set, pod);
             return;
         }
-    }
-    if !rolling {
-        return;
-    }
-    pods.retain(|ordinal, _| (start.max(partition)..end).contains(ordinal));
-    for pod in pods.values().rev() {
-        if text(pod, REVISION) != update && !pods::is_terminating(pod) {
-            delete(context, set, pod);
-            return;
-        }
-        if !settled(context, set, pod) {
+        if !is_settled(context, set, pod) {
             return;
         }
     }
 }
 
-/// Running, ready for long enough, and not on its way out.
-fn settled(context: &Context<'_>, set: &Value, pod: &Value) -> bool {
-    let seconds = number(set, "/spec/minReadySeconds").unwrap_or(0);
-    let available = pods::is_available(pod, seconds).unwrap_or_else(|missing| {
-        context.requeue_after(missing);
-        false
-    });
-    available && !pods::is_terminating(pod) && text(pod, "/status/phase") == "Running"
+/// Whether the pod is running, has been ready for long enough, and is not being deleted.
+fn is_settled(context: &Context<'_>, set: &Value, pod: &Value) -> bool {
+    is_available_or_requeue(context, pod, min_ready_seconds(set))
+        && !pods::is_terminating(pod)
+        && text(pod, "/status/phase") == "Running"
 }
 
-fn create(context: &Context<'_>, set: &Value, ordinal: i64, revision: &str) -> bool {
-    if !claims(context, set, ordinal) {
+/// Creates the pod of an ordinal and its claims. Returns whether the pod was created.
+fn create_pod(context: &Context<'_>, set: &Value, ordinal: i64, revision: &str) -> bool {
+    if !ensure_claims(context, set, ordinal) {
         return false;
     }
-    let namespace = text(set, "/metadata/namespace");
-    let template =
-        context.store.get(&key_of("ControllerRevision", namespace, revision)).map_or_else(
-            || set["spec"]["template"].clone(),
-            |revision| revision["data"]["spec"]["template"].clone(),
-        );
-    let pod_name = format!("{}-{ordinal}", name(set));
-    let mut pod = pods::from_template(set, &template, &pod_name);
-    for (label, value) in [
-        ("statefulset.kubernetes.io/pod-name", pod_name.clone()),
-        ("apps.kubernetes.io/pod-index", ordinal.to_string()),
-        ("controller-revision-hash", revision.to_owned()),
-    ] {
-        entry(&mut pod["metadata"], "labels")[label] = value.into();
-    }
-    pod["spec"]["hostname"] = pod_name.clone().into();
-    pod["spec"]["subdomain"] = set["spec"]["serviceName"].as_str().unwrap_or_default().into();
-    let volumes = json::list_mut(entry(&mut pod["spec"], "volumes"));
-    for template in list(set, "/spec/volumeClaimTemplates") {
-        let volume = text(template, "/metadata/name");
-        volumes.retain(|other| text(other, "/name") != volume);
-        volumes.push(json!({ "name": volume, "persistentVolumeClaim": { "claimName": claim_name(set, template, ordinal) } }));
-    }
-    let doing = format!("create Pod {pod_name} in StatefulSet {}", name(set));
+
+    let pod = build_pod(context, set, ordinal, revision);
+    let action = format!("create Pod {} in StatefulSet {}", pod_name(set, ordinal), name(set));
     match pods::create(context.store, pod, context.options.toleration) {
         Ok(_) => {
-            record_event(context, set, "SuccessfulCreate", &format!("{doing} successful"));
+            record_event(context, set, "SuccessfulCreate", &format!("{action} successful"));
             true
         }
-        // Its predecessor is still going.
+        // The previous pod of this name is still terminating.
         Err(Refusal::AlreadyExists(_)) => false,
         Err(refusal) => {
-            events::record_event_once(
-                context.store,
-                set,
-                Level::Warning,
-                "FailedCreate",
-                &format!("{doing} failed error: {refusal}"),
-                SOURCE,
-            );
+            record_failed_create(context, set, &format!("{action} failed error: {refusal}"));
             false
         }
     }
 }
 
-/// Makes the claims of an ordinal where they are missing.
-fn claims(context: &Context<'_>, set: &Value, ordinal: i64) -> bool {
-    list(set, "/spec/volumeClaimTemplates").iter().all(|template| {
-        let own = json::labels(template).iter();
-        let labels: Map<String, Value> =
-            own.chain(json::map(set, "/spec/selector/matchLabels")).map(|(name, value)| (name.clone(), value.clone())).collect();
-        let mut claim = json!({
-            "apiVersion": "v1", "kind": "PersistentVolumeClaim",
-            "metadata": { "name": claim_name(set, template, ordinal), "namespace": set["metadata"]["namespace"], "labels": labels },
-            "spec": template["spec"]
-        });
-        if json::has(template, "/metadata/annotations") {
-            claim["metadata"]["annotations"] = template["metadata"]["annotations"].clone();
-        }
-        if set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete" {
-            claim["metadata"]["ownerReferences"] = json::owner_reference(set);
-        }
-        if context.store.get(&json::key(&claim)).is_some() {
-            return true;
-        }
-        let words = format!("create Claim {} Pod {}-{ordinal} in StatefulSet {} success", name(&claim), name(set), name(set));
-        match super::claims::admit(context.store, claim) {
-            Ok(_) => {
-                record_event(context, set, "SuccessfulCreate", &words);
-                true
-            }
-            Err(refusal) => {
-                events::record_event_once(context.store, set, Level::Warning, "FailedCreate", &refusal.to_string(), SOURCE);
-                false
-            }
-        }
-    })
-}
+/// Builds the pod of an ordinal from the template of a revision.
+fn build_pod(context: &Context<'_>, set: &Value, ordinal: i64, revision: &str) -> Value {
+    let revision_key = key_of("ControllerRevision", text(set, "/metadata/namespace"), revision);
+    let template = match context.store.get(&revision_key) {
+        Some(stored) => stored["data"]["spec"]["template"].clone(),
+        None => set["spec"]["template"].clone(),
+    };
+    let pod_name = pod_name(set, ordinal);
+    let mut pod = pods::from_template(set, &template, &pod_name);
 
-fn claim_name(set: &Value, template: &Value, ordinal: i64) -> String {
-    format!("{}-{}-{ordinal}", name(template), name(set))
-}
+    let labels = entry(&mut pod["metadata"], "labels");
+    labels["statefulset.kubernetes.io/pod-name"] = pod_name.as_str().into();
+    labels["apps.kubernetes.io/pod-index"] = ordinal.to_string().into();
+    labels["controller-revision-hash"] = revision.into();
+    pod["spec"]["hostname"] = pod_name.into();
+    pod["spec"]["subdomain"] = set["spec"]["serviceName"].as_str().unwrap_or_default().into();
 
-fn ordinal(set: &Value, pod: &Value) -> Option<i64> {
-    name(pod).strip_prefix(name(set))?.strip_prefix('-')?.parse().ok()
-}
-
-/// The revision that holds the set's template, made where it is new.
-fn revision_of(context: &Context<'_>, set: &Value) -> String {
-    let template = &set["spec"]["template"];
-    let revisions =
-        context.store.list("ControllerRevision", Some(text(set, "/metadata/namespace")));
-    let mine: Vec<_> =
-        revisions.iter().filter(|revision| json::is_controlled_by(revision, set)).collect();
-    if let Some(same) =
-        mine.iter().find(|revision| revision["data"]["spec"]["template"] == *template)
-    {
-        return name(same).to_owned();
+    // A claim template replaces a volume of the same name.
+    let volumes = json::list_mut(entry(&mut pod["spec"], "volumes"));
+    for claim_template in list(set, "/spec/volumeClaimTemplates") {
+        let volume_name = name(claim_template);
+        volumes.retain(|volume| text(volume, "/name") != volume_name);
+        volumes.push(json!({
+            "name": volume_name,
+            "persistentVolumeClaim": { "claimName": claim_name(set, claim_template, ordinal) }
+        }));
     }
-    let revision_name = format!("{}-{}", name(set), random::hash(&template.to_string()));
-    let number =
-        mine.iter().filter_map(|revision| number(revision, "/revision")).max().unwrap_or(0) + 1;
-    let revision = json!({
-        "apiVersion": "apps/v1", "kind": "ControllerRevision", "revision": number,
-        "metadata": { "name": revision_name, "namespace": set["metadata"]["namespace"], "ownerReferences": json::owner_reference(set) },
-        "data": { "spec": { "template": template } }
-    });
-    // It can only be there already, with the same hash and so the same template.
-    drop(context.store.create(revision));
-    revision_name
+    pod
 }
 
-fn status(context: &Context<'_>, set: &Value, current: &str, update: &str) {
-    let pods = pods::of(context.store, set);
-    let start = number(set, "/spec/ordinals/start").unwrap_or(0);
-    let replicas = number(set, "/spec/replicas").unwrap_or(1);
-    let pods: Vec<_> =
-        pods.iter().filter(|pod| ordinal(set, pod).is_some() && !pods::is_finished(pod)).collect();
-    let count = |fits: &dyn Fn(&Value) -> bool| pods.iter().filter(|pod| fits(pod)).count();
-    let seconds = number(set, "/spec/minReadySeconds").unwrap_or(0);
-    let ready = count(&pods::is_ready);
-    let updated = count(&|pod| text(pod, REVISION) == update && !pods::is_terminating(pod));
-    let available = count(&|pod| pods::is_available(pod, seconds).unwrap_or(false));
-    let wanted = usize::try_from(replicas).unwrap_or(0);
-    let complete = set["spec"]["updateStrategy"]["type"] == "RollingUpdate"
-        && updated == wanted
-        && ready == wanted
-        && pods.len() == wanted;
-    let current = if complete { update } else { current };
-    let of_current = count(&|pod| text(pod, REVISION) == current && !pods::is_terminating(pod));
-    context.update(set, |set| {
-        set["status"]["observedGeneration"] = set["metadata"]["generation"].clone();
-        let counts = [
-            ("replicas", pods.len()),
-            ("readyReplicas", ready),
-            ("availableReplicas", available),
-            ("updatedReplicas", updated),
-            ("currentReplicas", of_current),
-        ];
-        for (field, count) in counts {
-            set["status"][field] = json!(count);
+fn delete_pod(context: &Context<'_>, set: &Value, pod: &Value) {
+    pods::delete(context.store, pod, None);
+    let message = format!("delete Pod {} in StatefulSet {} successful", name(pod), name(set));
+    record_event(context, set, "SuccessfulDelete", &message);
+}
+
+/// Creates the missing claims of an ordinal. Returns `false` at the first that is refused.
+fn ensure_claims(context: &Context<'_>, set: &Value, ordinal: i64) -> bool {
+    for template in list(set, "/spec/volumeClaimTemplates") {
+        let claim = build_claim(set, template, ordinal);
+        if context.store.get(&json::key(&claim)).is_some() {
+            continue;
         }
-        set["status"]["currentRevision"] = current.into();
-        set["status"]["updateRevision"] = update.into();
-        set["status"]["collisionCount"] = json!(0);
-    });
-    scaled_claims(context, set, start, start + replicas);
+
+        let message = format!(
+            "create Claim {} Pod {}-{ordinal} in StatefulSet {} success",
+            name(&claim),
+            name(set),
+            name(set)
+        );
+        if let Err(refusal) = claims::admit(context.store, claim) {
+            record_failed_create(context, set, &refusal.to_string());
+            return false;
+        }
+        record_event(context, set, "SuccessfulCreate", &message);
+    }
+    true
 }
 
-/// `whenScaled: Delete`: claims of ordinals that are gone go with them.
-fn scaled_claims(context: &Context<'_>, set: &Value, start: i64, end: i64) {
+fn build_claim(set: &Value, template: &Value, ordinal: i64) -> Value {
+    let mut labels = json::labels(template).clone();
+    labels.extend(json::map(set, "/spec/selector/matchLabels").clone());
+    let mut claim = json!({
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {
+            "name": claim_name(set, template, ordinal),
+            "namespace": set["metadata"]["namespace"],
+            "labels": labels
+        },
+        "spec": template["spec"]
+    });
+
+    if json::has(template, "/metadata/annotations") {
+        claim["metadata"]["annotations"] = template["metadata"]["annotations"].clone();
+    }
+    if set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete" {
+        claim["metadata"]["ownerReferences"] = json::owner_reference(set);
+    }
+    claim
+}
+
+/// Under the policy `whenScaled: Delete`, deletes the claims of ordinals that were scaled away,
+/// once their pods are gone.
+fn delete_scaled_down_claims(context: &Context<'_>, set: &Value) {
     if set["spec"]["persistentVolumeClaimRetentionPolicy"]["whenScaled"] != "Delete" {
         return;
     }
+
     let namespace = text(set, "/metadata/namespace");
+    let ordinals = desired_ordinals(set);
     for claim in context.store.list("PersistentVolumeClaim", Some(namespace)) {
         for template in list(set, "/spec/volumeClaimTemplates") {
-            let prefix = format!("{}-{}-", name(template), name(set));
-            let Some(ordinal) =
-                name(&claim).strip_prefix(&prefix).and_then(|ordinal| ordinal.parse::<i64>().ok())
-            else {
-                continue;
-            };
-            let pod = key_of("Pod", namespace, &format!("{}-{ordinal}", name(set)));
-            if !(start..end).contains(&ordinal) && context.store.get(&pod).is_none() {
+            let Some(ordinal) = claim_ordinal(set, template, &claim) else { continue };
+            let pod_key = key_of("Pod", namespace, &pod_name(set, ordinal));
+            if !ordinals.contains(&ordinal) && context.store.get(&pod_key).is_none() {
                 deletion::delete(context.store, &claim, None);
             }
         }
     }
 }
 
-fn delete(context: &Context<'_>, set: &Value, pod: &Value) {
-    pods::delete(context.store, pod, None);
-    let words = format!("delete Pod {} in StatefulSet {} successful", name(pod), name(set));
-    record_event(context, set, "SuccessfulDelete", &words);
+/// Returns the name of the ControllerRevision that holds the set's template, and creates it if the
+/// template is new.
+fn ensure_revision(context: &Context<'_>, set: &Value) -> String {
+    let namespace = text(set, "/metadata/namespace");
+    let mut revisions = context.store.list("ControllerRevision", Some(namespace));
+    revisions.retain(|revision| json::is_controlled_by(revision, set));
+
+    let template = &set["spec"]["template"];
+    let matching =
+        revisions.iter().find(|revision| revision["data"]["spec"]["template"] == *template);
+    if let Some(revision) = matching {
+        return name(revision).to_owned();
+    }
+
+    let revision_name = format!("{}-{}", name(set), random::hash(&template.to_string()));
+    let latest = revisions.iter().filter_map(|revision| number(revision, "/revision")).max();
+    let revision = json!({
+        "apiVersion": "apps/v1",
+        "kind": "ControllerRevision",
+        "revision": latest.unwrap_or(0) + 1,
+        "metadata": {
+            "name": revision_name,
+            "namespace": set["metadata"]["namespace"],
+            "ownerReferences": json::owner_reference(set)
+        },
+        "data": { "spec": { "template": template } }
+    });
+    // This fails only if the revision exists, with the same hash and so the same template.
+    drop(context.store.create(revision));
+    revision_name
+}
+
+fn update_status(context: &Context<'_>, set: &Value, revisions: RevisionNames<'_>) {
+    let mut live_pods = pods::of(context.store, set);
+    live_pods.retain(|pod| pod_ordinal(set, pod).is_some() && !pods::is_finished(pod));
+
+    let total = live_pods.len();
+    let ready = live_pods.iter().filter(|pod| pods::is_ready(pod)).count();
+    let updated = count_at_revision(&live_pods, revisions.update);
+    let available = live_pods
+        .iter()
+        .filter(|pod| pods::is_available(pod, min_ready_seconds(set)).unwrap_or(false))
+        .count();
+
+    let desired = usize::try_from(desired_replicas(set)).unwrap_or(0);
+    let all_are_updated_and_ready = updated == desired && ready == desired && total == desired;
+    let is_rolled_out = is_rolling_update(set) && all_are_updated_and_ready;
+    let current_revision = if is_rolled_out { revisions.update } else { revisions.current };
+    let current = count_at_revision(&live_pods, current_revision);
+
+    context.update(set, |set| {
+        set["status"]["observedGeneration"] = set["metadata"]["generation"].clone();
+        set["status"]["replicas"] = json!(total);
+        set["status"]["readyReplicas"] = json!(ready);
+        set["status"]["availableReplicas"] = json!(available);
+        set["status"]["updatedReplicas"] = json!(updated);
+        set["status"]["currentReplicas"] = json!(current);
+        set["status"]["currentRevision"] = current_revision.into();
+        set["status"]["updateRevision"] = revisions.update.into();
+        set["status"]["collisionCount"] = json!(0);
+    });
+}
+
+/// Counts the pods of a revision that are not being deleted.
+fn count_at_revision(live_pods: &[Arc<Value>], revision: &str) -> usize {
+    live_pods
+        .iter()
+        .filter(|pod| text(pod, REVISION_LABEL) == revision && !pods::is_terminating(pod))
+        .count()
+}
+
+fn desired_replicas(set: &Value) -> i64 {
+    number(set, "/spec/replicas").unwrap_or(1)
+}
+
+fn desired_ordinals(set: &Value) -> Range<i64> {
+    let start = number(set, "/spec/ordinals/start").unwrap_or(0);
+    start..start + desired_replicas(set)
+}
+
+/// Returns the lowest ordinal that gets the update revision.
+fn partition(set: &Value) -> i64 {
+    if !is_rolling_update(set) {
+        return i64::MIN;
+    }
+    let offset = number(set, "/spec/updateStrategy/rollingUpdate/partition").unwrap_or(0);
+    desired_ordinals(set).start + offset
+}
+
+fn min_ready_seconds(set: &Value) -> i64 {
+    number(set, "/spec/minReadySeconds").unwrap_or(0)
+}
+
+fn is_ordered(set: &Value) -> bool {
+    set["spec"]["podManagementPolicy"] != "Parallel"
+}
+
+fn is_rolling_update(set: &Value) -> bool {
+    set["spec"]["updateStrategy"]["type"] == "RollingUpdate"
 }
 
 fn name(object: &Value) -> &str {
     text(object, "/metadata/name")
 }
 
-fn record_event(context: &Context<'_>, set: &Value, reason: &str, words: &str) {
-    events::record_event(context.store, set, Level::Normal, reason, words, SOURCE);
+fn pod_name(set: &Value, ordinal: i64) -> String {
+    format!("{}-{ordinal}", name(set))
+}
+
+fn claim_name(set: &Value, template: &Value, ordinal: i64) -> String {
+    format!("{}-{}-{ordinal}", name(template), name(set))
+}
+
+/// Reads the ordinal from a pod's name. Returns `None` if the name does not follow the pattern.
+fn pod_ordinal(set: &Value, pod: &Value) -> Option<i64> {
+    name(pod).strip_prefix(name(set))?.strip_prefix('-')?.parse().ok()
+}
+
+/// Reads the ordinal from a claim's name. Returns `None` if the claim is not from this template.
+fn claim_ordinal(set: &Value, template: &Value, claim: &Value) -> Option<i64> {
+    let prefix = format!("{}-{}-", name(template), name(set));
+    name(claim).strip_prefix(&prefix)?.parse().ok()
+}
+
+fn record_event(context: &Context<'_>, set: &Value, reason: &str, message: &str) {
+    events::record_event(context.store, set, Level::Normal, reason, message, SOURCE);
+}
+
+fn record_failed_create(context: &Context<'_>, set: &Value, message: &str) {
+    events::record_event_once(context.store, set, Level::Warning, "FailedCreate", message, SOURCE);
 }

@@ -1,24 +1,29 @@
-//! Sends the cases to a server, and writes each answer as one line that can be compared.
+//! Sends the cases to an API server, and writes each answer as one line that can be compared.
+//!
+//! The line of an accepted request is `ok`, followed by the defaults that the server filled in. Any
+//! other line is a refusal.
 
 use super::{
     super::json::{self, list, text},
-    cases::{Cases, Request},
+    cases::{Case, Cases, Request},
 };
 use crate::manifest::{Quantity, pointer};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Server-side apply is refused, and `kubectl apply` is not.
+/// The answer if the server refuses a server-side apply but accepts `kubectl apply`.
 pub(super) const ONLY_SERVER_SIDE: &str = "accepted from kubectl apply only";
-/// After that answer the two servers have different objects, so the case ends.
+/// The answer to the rest of a case after [`ONLY_SERVER_SIDE`]. From then on the two servers hold
+/// different objects.
 const NOT_SENT: &str = "not sent";
-/// A refusal that names no field, such as that of an unknown one.
+/// A refusal that names no field, such as that of an unknown field.
 pub(super) const MALFORMED: &str = "malformed";
 
+/// An API server under test: ours or the real one.
 pub(super) trait Server {
-    /// Creates an object of a setting.
+    /// Creates an object that the cases need beforehand.
     fn create(&mut self, object: &Value);
-    /// The object as it is stored, or the refusal.
+    /// Returns the object as it is stored, or the refusal.
     fn apply(&mut self, request: &Request) -> Result<Value, String>;
     /// Changes the spec or the status as a controller would.
     fn control(&mut self, object: &Value, patch: &Value);
@@ -26,61 +31,61 @@ pub(super) trait Server {
     fn delete(&mut self, object: &Value);
 }
 
+/// Creates the objects that must exist before the first request.
 pub(super) fn prepare(server: &mut dyn Server, cases: &Cases) {
-    for object in
-        list(&cases.file, "/cluster").iter().chain(cases.all.iter().flat_map(|case| &case.setting))
-    {
+    let shared_objects = list(&cases.file, "/cluster");
+    let case_objects = cases.all.iter().flat_map(|case| &case.setting);
+    for object in shared_objects.iter().chain(case_objects) {
         server.create(object);
         if object["kind"] == "ResourceQuota" {
             start_counting(server, object);
         }
     }
+
     for case in cases.all.iter().filter(|case| case.is_deleted) {
-        server.delete(&case.setting[0]);
+        let namespace = &case.setting[0];
+        server.delete(namespace);
     }
 }
 
-/// What the controller does to a quota in an empty namespace. The API server counts from there.
+/// Sets a quota's status as its controller does in an empty namespace. The API server counts on
+/// from there.
 pub(super) fn start_counting(server: &mut dyn Server, quota: &Value) {
     let used: BTreeMap<&String, &str> =
         json::map(quota, "/spec/hard").keys().map(|name| (name, "0")).collect();
     server.control(quota, &json!({ "status": { "hard": quota["spec"]["hard"], "used": used } }));
 }
 
-/// One for each request. `ok` is followed by the defaults that differ from those of the kind's
-/// plain object; `!` marks one that is missing.
+/// Sends all requests, and returns one answer for each.
 pub(super) fn answers(server: &mut dyn Server, cases: &Cases) -> Vec<String> {
-    let (mut answers, mut usual) =
-        (Vec::<String>::new(), BTreeMap::<&str, BTreeSet<String>>::new());
+    let mut answers = Vec::new();
+    // The defaults of the first accepted object of each kind, which is the plain one.
+    let mut plain_defaults: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+
     for case in &cases.all {
-        let mut has_ended = false;
+        let mut has_diverged = false;
         for request in &case.requests {
-            let (sent, kind) = (&request.object, text(&request.object, "/kind"));
-            let reply = if has_ended { Err(NOT_SENT.to_owned()) } else { server.apply(request) };
-            has_ended |= reply.as_ref().is_err_and(|refusal| refusal == ONLY_SERVER_SIDE);
-            answers.push(match reply {
-                Err(refusal) => refusal.replace(&case.namespace, "NS"),
-                Ok(stored) => {
-                    if kind == "PersistentVolumeClaim" {
-                        bind(server, &stored);
-                    }
-                    let found: BTreeSet<String> = defaults(cases, sent, &stored)
-                        .iter()
-                        .map(|fact| fact.replace(&case.namespace, "NS"))
-                        .collect();
-                    let plain = usual.get(kind).cloned().unwrap_or_default();
-                    let missing = plain.difference(&found).map(|fact| format!("!{fact}"));
-                    let words: Vec<String> = ["ok".to_owned()]
-                        .into_iter()
-                        .chain(found.difference(&plain).cloned())
-                        .chain(missing)
-                        .collect();
-                    usual.entry(kind).or_insert(found);
-                    words.join(" ")
+            let reply = if has_diverged { Err(NOT_SENT.to_owned()) } else { server.apply(request) };
+            let stored = match reply {
+                Ok(stored) => stored,
+                Err(refusal) => {
+                    has_diverged |= refusal == ONLY_SERVER_SIDE;
+                    answers.push(refusal.replace(&case.namespace, "NS"));
+                    continue;
                 }
-            });
+            };
+
+            let kind = text(&request.object, "/kind");
+            if kind == "PersistentVolumeClaim" {
+                bind_claim(server, &stored);
+            }
+            let defaults = applied_defaults(cases, case, &request.object, &stored);
+            let plain = plain_defaults.get(kind).cloned().unwrap_or_default();
+            answers.push(accepted_answer(&defaults, &plain));
+            plain_defaults.entry(kind).or_insert(defaults);
         }
-        // Its address and its node ports are free for the next case.
+
+        // Deleting a Service frees its address and its node ports for the next case.
         for request in case.requests.iter().filter(|request| request.object["kind"] == "Service") {
             server.delete(&request.object);
         }
@@ -88,101 +93,150 @@ pub(super) fn answers(server: &mut dyn Server, cases: &Cases) -> Vec<String> {
     answers
 }
 
-fn bind(server: &mut dyn Server, claim: &Value) {
-    if claim["status"]["phase"] != "Bound" && !json::has(claim, "/metadata/labels/pending") {
-        server.control(claim, &json!({ "spec": { "volumeName": claim["spec"]["volumeName"].as_str().unwrap_or("disk") } }));
-        server.control(claim, &json!({ "status": { "phase": "Bound", "capacity": claim["spec"]["resources"]["requests"] } }));
-    }
+/// Returns `ok`, followed by the defaults that differ from those of the kind's plain object. `!`
+/// marks one that is missing.
+fn accepted_answer(defaults: &BTreeSet<String>, plain_defaults: &BTreeSet<String>) -> String {
+    let mut words = vec!["ok".to_owned()];
+    words.extend(defaults.difference(plain_defaults).cloned());
+    words.extend(plain_defaults.difference(defaults).map(|missing| format!("!{missing}")));
+    words.join(" ")
 }
 
-/// `pointer=value` for each field that the server added, changed or dropped. `~` is the spec of a
-/// pod.
-fn defaults(cases: &Cases, sent: &Value, stored: &Value) -> Vec<String> {
-    let [sent, stored] = [sent, stored].map(|object| {
-        let mut found = BTreeMap::new();
-        leaves(object, "", &mut found);
-        found
-    });
-    let [ignored, allocated] =
-        ["/ignored", "/allocated"].map(|name| json::strings(&cases.file, name));
-    let mut facts: Vec<String> =
-        sent.keys().filter(|at| !stored.contains_key(*at)).map(|at| format!("{at}=")).collect();
-    for (at, value) in stored.iter().filter(|(at, value)| sent.get(*at) != Some(*value)) {
-        let is_allocated =
-            value != "None" && allocated.iter().any(|part| at.contains(part.as_str()));
-        facts.push(format!("{at}={}", if is_allocated { "*" } else { value.as_str() }));
+/// Binds a claim as the controller would, unless it has the label `pending`.
+fn bind_claim(server: &mut dyn Server, claim: &Value) {
+    if claim["status"]["phase"] == "Bound" || json::has(claim, "/metadata/labels/pending") {
+        return;
     }
-    facts.retain(|fact| !ignored.iter().any(|part| fact.contains(part.as_str())));
-    facts
+
+    let volume_name = claim["spec"]["volumeName"].as_str().unwrap_or("disk");
+    server.control(claim, &json!({ "spec": { "volumeName": volume_name } }));
+    let capacity = &claim["spec"]["resources"]["requests"];
+    server.control(claim, &json!({ "status": { "phase": "Bound", "capacity": capacity } }));
+}
+
+/// Returns `pointer=value` for each field that the server added, changed or dropped.
+///
+/// `~` stands for the spec of a pod template, `NS` for the case's namespace, and `*` for a value
+/// that each server allocates itself.
+fn applied_defaults(cases: &Cases, case: &Case, sent: &Value, stored: &Value) -> BTreeSet<String> {
+    let sent = flatten(sent);
+    let stored = flatten(stored);
+    let ignored = json::strings(&cases.file, "/ignored");
+    let allocated = json::strings(&cases.file, "/allocated");
+
+    let dropped = sent.keys().filter(|pointer| !stored.contains_key(*pointer));
+    let mut changes: Vec<String> = dropped.map(|pointer| format!("{pointer}=")).collect();
+    for (pointer, value) in &stored {
+        if sent.get(pointer) == Some(value) {
+            continue;
+        }
+        let is_allocated = value != "None" && contains_any(pointer, &allocated);
+        let value = if is_allocated { "*" } else { value.as_str() };
+        changes.push(format!("{pointer}={value}"));
+    }
+
+    changes
         .iter()
-        .map(|fact| fact.replace("/spec/jobTemplate", "").replace("/spec/template/spec", "~"))
+        .filter(|change| !contains_any(change, &ignored))
+        .map(|change| change.replace("/spec/jobTemplate", "").replace("/spec/template/spec", "~"))
+        .map(|change| change.replace(&case.namespace, "NS"))
         .collect()
 }
 
-/// The values that are not empty, with amounts by size.
-fn leaves(value: &Value, at: &str, found: &mut BTreeMap<String, String>) {
+fn contains_any(text: &str, parts: &[String]) -> bool {
+    parts.iter().any(|part| text.contains(part.as_str()))
+}
+
+/// Returns the object's non-empty scalar values by JSON pointer, with quantities in canonical form.
+fn flatten(object: &Value) -> BTreeMap<String, String> {
+    let mut leaves = BTreeMap::new();
+    collect_leaves(object, "", &mut leaves);
+    leaves
+}
+
+fn collect_leaves(value: &Value, path: &str, leaves: &mut BTreeMap<String, String>) {
     match value {
         Value::Object(fields) => {
-            fields.iter().for_each(|(name, value)| leaves(value, &pointer::join(at, name), found))
+            for (name, field) in fields {
+                collect_leaves(field, &pointer::join(path, name), leaves);
+            }
         }
-        Value::Array(items) => items
-            .iter()
-            .enumerate()
-            .for_each(|(index, item)| leaves(item, &format!("{at}/{index}"), found)),
+        Value::Array(items) => {
+            for (index, item) in items.iter().enumerate() {
+                collect_leaves(item, &format!("{path}/{index}"), leaves);
+            }
+        }
         _ if value.is_null() || *value == "" => {}
         _ => {
-            let amount = Quantity::of(value)
-                .ok()
-                .filter(|_| at.contains("/resources/") || at.ends_with("/sizeLimit"));
-            let written = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-            found.insert(at.to_owned(), amount.map_or(written, |amount| amount.to_string()));
+            leaves.insert(path.to_owned(), leaf_text(value, path));
         }
     }
 }
 
-/// The text without what is in such brackets.
+fn leaf_text(value: &Value, path: &str) -> String {
+    let holds_quantity = path.contains("/resources/") || path.ends_with("/sizeLimit");
+    if holds_quantity && let Ok(quantity) = Quantity::of(value) {
+        return quantity.to_string();
+    }
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Removes everything from each `open` up to and including the next `close`.
 pub(super) fn without(text: &str, open: &str, close: char) -> String {
     let mut parts = text.split(open);
-    let first = parts.next().unwrap_or_default().to_owned();
-    parts.fold(first, |kept, part| kept + part.split_once(close).map_or("", |(_, after)| after))
-}
-
-/// A field as both servers name it.
-pub(super) fn field(name: &str) -> String {
-    without(name, "[", ']').replace("template.metadata", "template")
-}
-
-/// The field that the real server refuses too, if ours is that one, or above it, or below it. A
-/// refusal without fields has an empty one.
-pub(super) fn shared_field<'r>(ours: &str, real: &'r str) -> Option<&'r str> {
-    if real == MALFORMED
-        || real.strip_prefix("forbidden ") == Some(without(ours, " (", ')').as_str())
-    {
-        return Some("");
-    }
-    let ours = field(ours.split_once(" is invalid: ")?.1.split_once(": ")?.0);
-    let shared = real
-        .strip_prefix("invalid ")?
-        .split(' ')
-        .filter(|real| real.starts_with(ours.as_str()) || ours.starts_with(*real));
-    shared.max_by_key(|real| real.len())
-}
-
-/// The requests to which the servers give different answers.
-pub(super) fn disagreements(cases: &Cases, ours: &[String], real: &[String]) -> Vec<String> {
-    let requests: Vec<&Request> = cases.all.iter().flat_map(|case| &case.requests).collect();
-    assert_eq!([ours.len(), real.len()], [requests.len(); 2]);
-    let mut found = Vec::new();
-    for (request, (ours, real)) in requests.into_iter().zip(ours.iter().zip(real)) {
-        let agree = match real.as_str() {
-            NOT_SENT => true,
-            ONLY_SERVER_SIDE => ours.starts_with("ok"),
-            _ if ours.starts_with("ok") => ours == real,
-            _ => shared_field(ours, real).is_some(),
-        };
-        if !agree {
-            found.push(format!("{}\n  ours: {ours}\n  real: {real}", request.title));
+    let mut kept = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        if let Some((_, after)) = part.split_once(close) {
+            kept.push_str(after);
         }
     }
-    found
+    kept
+}
+
+/// Normalizes the path of a field, so that both servers name it alike.
+pub(super) fn field(path: &str) -> String {
+    without(path, "[", ']').replace("template.metadata", "template")
+}
+
+/// Returns the field on which our refusal and the real one agree, or `None` if they disagree.
+///
+/// They agree if our field is one that the real server refuses, or is above or below it. If they
+/// agree on a refusal that names no field, the result is empty.
+pub(super) fn shared_field<'r>(ours: &str, real: &'r str) -> Option<&'r str> {
+    let our_summary = without(ours, " (", ')');
+    if real == MALFORMED || real.strip_prefix("forbidden ") == Some(our_summary.as_str()) {
+        return Some("");
+    }
+
+    let (_, our_details) = ours.split_once(" is invalid: ")?;
+    let (our_path, _) = our_details.split_once(": ")?;
+    let our_field = field(our_path);
+
+    let real_fields = real.strip_prefix("invalid ")?.split(' ');
+    real_fields
+        .filter(|other| other.starts_with(our_field.as_str()) || our_field.starts_with(*other))
+        .max_by_key(|other| other.len())
+}
+
+/// Describes each request to which the servers give different answers.
+pub(super) fn disagreements(cases: &Cases, ours: &[String], real: &[String]) -> Vec<String> {
+    let requests: Vec<&Request> = cases.requests().collect();
+    assert_eq!([ours.len(), real.len()], [requests.len(); 2]);
+
+    let mut differences = Vec::new();
+    for (request, (ours, real)) in requests.into_iter().zip(ours.iter().zip(real)) {
+        if !agree(ours, real) {
+            differences.push(format!("{}\n  ours: {ours}\n  real: {real}", request.title));
+        }
+    }
+    differences
+}
+
+fn agree(ours: &str, real: &str) -> bool {
+    match real {
+        NOT_SENT => true,
+        ONLY_SERVER_SIDE => ours.starts_with("ok"),
+        _ if ours.starts_with("ok") => ours == real,
+        _ => shared_field(ours, real).is_some(),
+    }
 }

@@ -1,4 +1,8 @@
-//! Makes the requests of the differential test from `fixtures/apiserver/cases.yaml` and a seed.
+//! Generates the requests of the differential test from `fixtures/apiserver/cases.yaml` and a seed.
+//!
+//! That file has a plain object of each kind, and a list of topics. A topic varies one part of the
+//! plain object with merge patches: its `choices` are valid, and its `mistakes` are not. Each patch
+//! becomes a case for the topic's first kind, and one for another kind that the seed picks.
 
 use super::super::{
     json::{self, list, map, text},
@@ -8,129 +12,145 @@ use crate::manifest::{self, Object, Place, Workload, kinds::is_cluster_scoped};
 use serde_json::{Value, json};
 use std::{env, fs, path::PathBuf};
 
-/// One `apply`.
+/// One `apply` of an object.
 pub(super) struct Request {
-    /// `resources StatefulSet c1 plain`: the topic, the kind, the case's choice or mistake, and
-    /// what this request sends.
+    /// Such as `resources StatefulSet c1 plain`: the topic, the kind, the case's choice or mistake,
+    /// and the step.
     pub(super) title: String,
     pub(super) object: Value,
+    /// Whether the request belongs to a case from a topic's `mistakes`.
     pub(super) is_mistake: bool,
 }
 
-/// Requests that follow each other in a namespace of their own.
+/// A sequence of requests in a namespace of their own.
 pub(super) struct Case {
     pub(super) namespace: String,
-    /// The Namespace, then what is in it.
+    /// The objects that exist before the first request: the Namespace, then its content.
     pub(super) setting: Vec<Value>,
+    /// Whether the Namespace is deleted before the first request.
     pub(super) is_deleted: bool,
     pub(super) requests: Vec<Request>,
 }
 
+/// All cases for one seed.
 pub(super) struct Cases {
+    /// The content of `cases.yaml`.
     pub(super) file: Value,
     pub(super) all: Vec<Case>,
     seed: u64,
 }
 
+/// An object that a case applies, before it is placed in the case's namespace.
+struct CaseStep {
+    name: String,
+    object: Value,
+}
+
+impl CaseStep {
+    fn new(name: &str, object: Value) -> Self {
+        Self { name: name.to_owned(), object }
+    }
+}
+
 impl Cases {
     pub(super) fn new(seed: u64) -> Self {
-        let file = fs::read_to_string(fixture("cases.yaml")).expect("the cases");
-        let file = manifest::embedded(&file).expect("the cases are YAML");
+        let yaml = fs::read_to_string(fixture("cases.yaml")).expect("the cases");
+        let file = manifest::embedded(&yaml).expect("the cases are YAML");
         let mut cases = Self { file: file.clone(), all: Vec::new(), seed };
+
+        let plain_topic = json!({ "name": "plain" });
         for kind in map(&file, "/objects").keys() {
-            cases.add(
-                &json!({ "name": "plain" }),
-                kind,
-                "-",
-                vec![("plain".to_owned(), plain(&file, &Value::Null, kind))],
-            );
+            let step = CaseStep::new("plain", plain_object(&file, &Value::Null, kind));
+            cases.add_case(&plain_topic, kind, "-", vec![step]);
         }
+
         for topic in list(&file, "/topics") {
-            let kinds = json::strings(topic, "/kinds");
-            for group in ["choices", "mistakes"] {
-                for (index, patch) in list(topic, &format!("/{group}")).iter().enumerate() {
-                    let id = format!("{}{index}", &group[..1]);
-                    for kind in [kinds.first(), cases.pick(&kinds[1..], &patch.to_string())]
-                        .into_iter()
-                        .flatten()
-                    {
-                        let base = plain(&file, topic, kind);
-                        let varied = varied(&base, topic, patch);
-                        // A creation, an update that takes the patch away, and one that brings it
-                        // back.
-                        let mut steps = vec![
-                            ("new".to_owned(), varied.clone()),
-                            ("plain".to_owned(), base),
-                            ("again".to_owned(), varied),
-                        ];
-                        steps.extend(
-                            (group == "choices")
-                                .then(|| cases.mixed(topic, kind, &format!("{kind}{patch}"))),
-                        );
-                        cases.add(topic, kind, &id, steps);
-                    }
-                }
+            for (index, patch) in list(topic, "/choices").iter().enumerate() {
+                cases.add_patch(topic, &format!("c{index}"), patch);
+            }
+            for (index, patch) in list(topic, "/mistakes").iter().enumerate() {
+                cases.add_patch(topic, &format!("m{index}"), patch);
             }
         }
         cases
     }
 
-    /// It changes whenever a request does.
-    pub(super) fn digest(&self) -> String {
-        let sent = self.all.iter().flat_map(|case| {
-            case.setting.iter().chain(case.requests.iter().map(|request| &request.object))
-        });
-        random::hash(&sent.map(Value::to_string).collect::<String>())
+    /// Returns the requests of all cases, in the order in which they are sent.
+    pub(super) fn requests(&self) -> impl Iterator<Item = &Request> {
+        self.all.iter().flat_map(|case| &case.requests)
     }
 
-    /// One of the items. It depends on the seed and the salt only, so a new patch leaves most other
-    /// cases as they are.
+    /// Returns a hash that changes whenever a request does.
+    pub(super) fn digest(&self) -> String {
+        let mut sent = String::new();
+        for case in &self.all {
+            sent.extend(case.setting.iter().map(Value::to_string));
+            sent.extend(case.requests.iter().map(|request| request.object.to_string()));
+        }
+        random::hash(&sent)
+    }
+
+    /// Adds the cases for one patch of a topic. `id` is `c0` for the first choice, `m0` for the
+    /// first mistake, and so on.
+    fn add_patch(&mut self, topic: &Value, id: &str, patch: &Value) {
+        let topic_kinds = json::strings(topic, "/kinds");
+        let mut kinds = vec![&topic_kinds[0]];
+        kinds.extend(self.pick(&topic_kinds[1..], &patch.to_string()));
+
+        for kind in kinds {
+            let plain = plain_object(&self.file, topic, kind);
+            let patched = patched_object(&plain, topic, patch);
+
+            // A creation, an update that takes the patch away, and one that brings it back.
+            let mut steps = vec![
+                CaseStep::new("new", patched.clone()),
+                CaseStep::new("plain", plain),
+                CaseStep::new("again", patched),
+            ];
+            if !is_mistake(id) {
+                steps.push(self.mixed_step(topic, kind, &format!("{kind}{patch}")));
+            }
+            self.add_case(topic, kind, id, steps);
+        }
+    }
+
+    /// Picks one of the items, or returns `None` if there are none. The result depends only on the
+    /// seed and the salt, so a new patch leaves most other cases as they are.
     fn pick<'i, T>(&self, items: &'i [T], salt: &str) -> Option<&'i T> {
-        let number: usize = random::hash(&format!("{} {salt}", self.seed))
-            .bytes()
-            .fold(0, |sum, byte| (sum * 31 + usize::from(byte)) % 65_521);
+        let hash = random::hash(&format!("{} {salt}", self.seed));
+        let number: usize =
+            hash.bytes().fold(0, |sum, byte| (sum * 31 + usize::from(byte)) % 65_521);
         items.get(number.checked_rem(items.len())?)
     }
 
-    /// The plain object with any choice of the topic, and one of another topic.
-    fn mixed(&self, topic: &Value, kind: &str, salt: &str) -> (String, Value) {
-        let is_free = |topic: &Value| topic["namespace"].is_null() && topic["plain"].is_null();
-        let fits = |other: &&Value| {
-            is_free(topic)
-                && is_free(other)
-                && *other != topic
-                && list(other, "/kinds").contains(&json!(kind))
-        };
-        let others: Vec<&Value> = list(&self.file, "/topics").iter().filter(fits).collect();
-        let (mut names, mut object) = (Vec::new(), plain(&self.file, topic, kind));
-        for topic in [Some(topic), self.pick(&others, salt).copied()].into_iter().flatten() {
-            let (name, choices) =
-                (text(topic, "/name"), Vec::from_iter(list(topic, "/choices").iter().enumerate()));
+    /// Returns the plain object with any choice of the topic, and with one of another topic if the
+    /// two can be combined.
+    fn mixed_step(&self, topic: &Value, kind: &str, salt: &str) -> CaseStep {
+        let partners: Vec<&Value> = list(&self.file, "/topics")
+            .iter()
+            .filter(|other| can_combine(topic, other, kind))
+            .collect();
+        let mut topics = vec![topic];
+        topics.extend(self.pick(&partners, salt).copied());
+
+        let mut names = Vec::new();
+        let mut object = plain_object(&self.file, topic, kind);
+        for topic in topics {
+            let name = text(topic, "/name");
+            let choices = Vec::from_iter(list(topic, "/choices").iter().enumerate());
             let (index, patch) =
                 self.pick(&choices, &format!("{name}{salt}")).expect("a topic has choices");
-            object = varied(&object, topic, patch);
+            object = patched_object(&object, topic, patch);
             names.push(format!("{name}.c{index}"));
         }
-        (names.join("+"), object)
+        CaseStep { name: names.join("+"), object }
     }
 
-    fn add(&mut self, topic: &Value, kind: &str, id: &str, steps: Vec<(String, Value)>) {
+    fn add_case(&mut self, topic: &Value, kind: &str, id: &str, steps: Vec<CaseStep>) {
         let namespace = format!("case-{:04}", self.all.len());
-        let metadata = json!({ "name": namespace, "labels": map(topic, "/namespace/labels") });
-        let mut setting =
-            vec![json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata })];
-        let account = json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": { "name": "default" } });
-        for mut object in list(topic, "/namespace/objects")
-            .iter()
-            .cloned()
-            .chain((kind == "Pod").then_some(account))
-        {
-            json::default(&mut object, "/metadata/name", "limits".into());
-            object["metadata"]["namespace"] = namespace.as_str().into();
-            setting.push(object);
-        }
+
         let mut requests = Vec::new();
-        for (number, (step, mut object)) in steps.into_iter().enumerate() {
+        for (number, CaseStep { name, mut object }) in steps.into_iter().enumerate() {
             if is_cluster_scoped(kind) {
                 object["metadata"]["name"] = format!("{namespace}-own").into();
             } else {
@@ -139,28 +159,64 @@ impl Cases {
             if topic["apart"] == true {
                 object["metadata"]["name"] = format!("redis-{number}").into();
             }
-            let object: Value =
-                serde_json::from_str(&object.to_string().replace("\"(null)\"", "null"))
-                    .expect("JSON");
-            let title = format!("{} {kind} {id} {step}", text(topic, "/name"));
-            requests.push(Request { title, object, is_mistake: id.starts_with('m') });
+            requests.push(Request {
+                title: format!("{} {kind} {id} {name}", text(topic, "/name")),
+                object: with_explicit_nulls(&object),
+                is_mistake: is_mistake(id),
+            });
         }
-        self.all.push(Case {
-            namespace,
-            setting,
-            is_deleted: topic["namespace"]["deleted"] == true,
-            requests,
-        });
+
+        let setting = setup_objects(topic, kind, &namespace);
+        let is_deleted = topic["namespace"]["deleted"] == true;
+        self.all.push(Case { namespace, setting, is_deleted, requests });
     }
 }
 
+/// Returns the path of a file in `fixtures/apiserver`.
 pub(super) fn fixture(name: &str) -> PathBuf {
     PathBuf::from(env::var_os("CARGO_MANIFEST_DIR").unwrap_or_default())
         .join("fixtures/apiserver")
         .join(name)
 }
 
-fn plain(file: &Value, topic: &Value, kind: &str) -> Value {
+fn is_mistake(id: &str) -> bool {
+    id.starts_with('m')
+}
+
+/// Whether a choice of the `other` topic can be added to an object of this topic and kind. Neither
+/// topic may have its own namespace or plain object.
+fn can_combine(topic: &Value, other: &Value, kind: &str) -> bool {
+    let needs_no_setup = |topic: &Value| topic["namespace"].is_null() && topic["plain"].is_null();
+    if !needs_no_setup(topic) || !needs_no_setup(other) {
+        return false;
+    }
+    other != topic && list(other, "/kinds").contains(&json!(kind))
+}
+
+/// Returns a case's Namespace, followed by the objects that exist in it beforehand.
+fn setup_objects(topic: &Value, kind: &str, namespace: &str) -> Vec<Value> {
+    let mut content = list(topic, "/namespace/objects").to_vec();
+    if kind == "Pod" {
+        content.push(json!({
+            "apiVersion": "v1",
+            "kind": "ServiceAccount",
+            "metadata": { "name": "default" }
+        }));
+    }
+
+    let metadata = json!({ "name": namespace, "labels": map(topic, "/namespace/labels") });
+    let mut objects =
+        vec![json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata })];
+    for mut object in content {
+        json::default(&mut object, "/metadata/name", "limits".into());
+        object["metadata"]["namespace"] = namespace.into();
+        objects.push(object);
+    }
+    objects
+}
+
+/// Returns the plain object of a kind, with the topic's own `plain` patch if it has one.
+fn plain_object(file: &Value, topic: &Value, kind: &str) -> Value {
     let mut object = file["objects"][kind].clone();
     merge::patch(&mut object, &json!({ "kind": kind, "metadata": { "name": "redis" } }));
     if let Some(patch) = topic.get("plain") {
@@ -169,14 +225,20 @@ fn plain(file: &Value, topic: &Value, kind: &str) -> Value {
     object
 }
 
-fn varied(object: &Value, topic: &Value, patch: &Value) -> Value {
+/// Applies a patch to the part of the object that the topic names in `at`.
+fn patched_object(object: &Value, topic: &Value, patch: &Value) -> Value {
     let mut object = Object::made(object.clone(), Place::default());
-    let pod = Workload::of(&object).map(|workload| workload.pod_spec()).unwrap_or_default();
-    let at = match text(topic, "/at") {
-        "pod" => pod,
-        "container" => format!("{pod}/containers/0"),
+    let pod_spec = Workload::of(&object).map(|workload| workload.pod_spec()).unwrap_or_default();
+    let pointer = match text(topic, "/at") {
+        "pod" => pod_spec,
+        "container" => format!("{pod_spec}/containers/0"),
         _ => String::new(),
     };
-    merge::patch(object.json.pointer_mut(&at).expect("the topic fits its kinds"), patch);
+    merge::patch(object.json.pointer_mut(&pointer).expect("the topic fits its kinds"), patch);
     object.json
+}
+
+/// Replaces each `"(null)"` with null. A merge patch cannot set null, because that removes a field.
+fn with_explicit_nulls(object: &Value) -> Value {
+    serde_json::from_str(&object.to_string().replace("\"(null)\"", "null")).expect("JSON")
 }

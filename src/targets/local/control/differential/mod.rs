@@ -20,53 +20,67 @@ use ours::Ours;
 use real::Real;
 use std::{collections::BTreeSet, env, fs, path::Path};
 
-const RECORDED: &str = "answers.tsv";
-const RECORD: &str = "UPDATE=1 cargo test --lib differential -- --ignored";
+const ANSWERS_FILE: &str = "answers.tsv";
+const RECORD_COMMAND: &str = "UPDATE=1 cargo test --lib differential -- --ignored";
 /// The seed of the recorded answers.
 const SEED: u64 = 1;
 
-/// The calls that refuse an object.
+/// The methods of `report` that refuse an object, separated by spaces.
 const REFUSING: &str = "refuse refuse_as required needed forbidden invalid duplicate one_of \
                         not_negative port port_name name";
 
-fn recorded(cases: &Cases) -> Vec<String> {
-    let file = fs::read_to_string(fixture(RECORDED)).expect("the recorded answers");
-    assert!(
-        file.lines().next().is_some_and(|line| line.ends_with(&cases.digest())),
-        "the cases have changed; run {RECORD}"
+/// Reads the recorded answers of the real server. Fails if they were recorded for other cases.
+fn recorded_answers(cases: &Cases) -> Vec<String> {
+    let file = fs::read_to_string(fixture(ANSWERS_FILE)).expect("the recorded answers");
+    let is_current = file.lines().next().is_some_and(|header| header.ends_with(&cases.digest()));
+    assert!(is_current, "the cases have changed; run {RECORD_COMMAND}");
+
+    file.lines()
+        .filter_map(|line| line.split_once('\t'))
+        .map(|(_title, answer)| answer.to_owned())
+        .collect()
+}
+
+fn record_answers(cases: &Cases, server_version: &str, real_answers: &[String]) {
+    let mut file = format!(
+        "# Recorded from kube-apiserver {server_version} by {RECORD_COMMAND}, for the cases {}\n",
+        cases.digest()
     );
-    file.lines().filter_map(|line| Some(line.split_once('\t')?.1.to_owned())).collect()
+    for (request, answer) in cases.requests().zip(real_answers) {
+        file.push_str(&format!("{}\t{answer}\n", request.title));
+    }
+    fs::write(fixture(ANSWERS_FILE), file).expect("the answers are written");
 }
 
-fn our_answers(cases: &Cases) -> (Ours, Vec<String>) {
-    let mut ours = Ours::new();
-    answers::prepare(&mut ours, cases);
-    let answers = answers::answers(&mut ours, cases);
-    (ours, answers)
+/// Sends the cases to a new instance of our server. Returns that server and its answers.
+fn run_our_server(cases: &Cases) -> (Ours, Vec<String>) {
+    let mut server = Ours::new();
+    answers::prepare(&mut server, cases);
+    let answers = answers::answers(&mut server, cases);
+    (server, answers)
 }
 
-fn assert_agreement(cases: &Cases, real: &[String]) {
-    let different = answers::disagreements(cases, &our_answers(cases).1, real);
+fn assert_agreement(cases: &Cases, real_answers: &[String]) {
+    let (_, our_answers) = run_our_server(cases);
+    let differences = answers::disagreements(cases, &our_answers, real_answers);
     assert!(
-        different.is_empty(),
+        differences.is_empty(),
         "{}\n{} of {} answers differ",
-        different.join("\n"),
-        different.len(),
-        real.len()
+        differences.join("\n"),
+        differences.len(),
+        real_answers.len()
     );
 }
 
 #[test]
 fn our_answers_are_the_recorded_ones() {
     let cases = Cases::new(SEED);
-    let real = recorded(&cases);
-    for (answer, least) in [("ok", 300), ("invalid", 300), ("forbidden", 50)] {
-        assert!(
-            real.iter().filter(|line| line.starts_with(answer)).count() >= least,
-            "fewer than {least} answers are {answer}"
-        );
+    let real_answers = recorded_answers(&cases);
+    for (answer, minimum) in [("ok", 300), ("invalid", 300), ("forbidden", 50)] {
+        let count = real_answers.iter().filter(|line| line.starts_with(answer)).count();
+        assert!(count >= minimum, "fewer than {minimum} answers are {answer}");
     }
-    assert_agreement(&cases, &real);
+    assert_agreement(&cases, &real_answers);
 }
 
 /// A refusal blocks a change. So each line of the source that refuses must have met a request that
@@ -74,70 +88,79 @@ fn our_answers_are_the_recorded_ones() {
 #[test]
 fn the_real_server_confirms_every_refusal() {
     let cases = Cases::new(SEED);
-    let ((ours, _), real) = (our_answers(&cases), recorded(&cases));
-    let mut confirmed = BTreeSet::new();
-    let namespaces = cases
-        .all
-        .iter()
-        .flat_map(|case| case.requests.iter().map(move |_| case.namespace.as_str()));
-    for ((sites, real), namespace) in ours.sites.iter().zip(&real).zip(namespaces) {
-        // That the whole `spec` is immutable says nothing about a field in it.
-        let confirms = |reason: &str| {
-            answers::shared_field(reason, real)
-                .is_some_and(|field| field != "spec" || reason.contains(" is invalid: spec: "))
-        };
-        confirmed.extend(
-            sites
-                .iter()
-                .filter(|site| confirms(&site.1.replace(namespace, "NS")))
-                .map(|site| format!("{}:{}", site.0.file(), site.0.line())),
-        );
-    }
+    let (our_server, _) = run_our_server(&cases);
+    let real_answers = recorded_answers(&cases);
+    let confirmed = confirmed_lines(&cases, &our_server, &real_answers);
+
     let mut refusing = BTreeSet::new();
     for folder in ["src/manifest/object/refusal", "src/targets/local/control"] {
-        refusing_lines(Path::new(folder), &mut refusing);
+        collect_refusing_lines(Path::new(folder), &mut refusing);
     }
-    let (unconfirmed, unseen): (Vec<_>, Vec<_>) =
-        (refusing.difference(&confirmed).collect(), confirmed.difference(&refusing).collect());
+
+    let unconfirmed: Vec<_> = refusing.difference(&confirmed).collect();
     assert!(
         unconfirmed.is_empty(),
         "add a case to fixtures/apiserver/cases.yaml, or remove the rule: {unconfirmed:#?}"
     );
+    let unseen: Vec<_> = confirmed.difference(&refusing).collect();
     assert!(unseen.is_empty(), "REFUSING lacks the call at {unseen:#?}");
+
     for control in CONTROLS {
-        assert!(
-            real.iter()
-                .any(|answer| answer.contains("PodSecurity") && answer.contains(control.name)),
-            "{}",
-            control.name
-        );
+        let is_confirmed = real_answers
+            .iter()
+            .any(|answer| answer.contains("PodSecurity") && answer.contains(control.name));
+        assert!(is_confirmed, "{}", control.name);
+    }
+}
+
+/// Returns `file:line` for each refusal of our server that the real server's answer confirms.
+fn confirmed_lines(cases: &Cases, our_server: &Ours, real_answers: &[String]) -> BTreeSet<String> {
+    let mut confirmed = BTreeSet::new();
+    let mut results = our_server.sites.iter().zip(real_answers);
+    for case in &cases.all {
+        for (refusals, real_answer) in results.by_ref().take(case.requests.len()) {
+            for (location, reason) in refusals {
+                if confirms(real_answer, &reason.replace(&case.namespace, "NS")) {
+                    confirmed.insert(format!("{}:{}", location.file(), location.line()));
+                }
+            }
+        }
+    }
+    confirmed
+}
+
+fn confirms(real_answer: &str, our_refusal: &str) -> bool {
+    match answers::shared_field(our_refusal, real_answer) {
+        // That the whole `spec` is immutable says nothing about a field in it.
+        Some("spec") => our_refusal.contains(" is invalid: spec: "),
+        Some(_) => true,
+        None => false,
     }
 }
 
 /// Adds `file:line` for each refusing call below a path. The files that define these calls are left
 /// out.
-fn refusing_lines(path: &Path, found: &mut BTreeSet<String>) {
-    if ["differential", "words.rs", "refusal/mod.rs", "admission/mod.rs"]
-        .into_iter()
-        .any(|end| path.ends_with(end))
-    {
+fn collect_refusing_lines(path: &Path, lines: &mut BTreeSet<String>) {
+    let skipped = ["differential", "words.rs", "refusal/mod.rs", "admission/mod.rs"];
+    if skipped.into_iter().any(|end| path.ends_with(end)) {
         return;
     }
-    let whole = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
-    if whole.is_dir() {
-        for entry in fs::read_dir(whole).expect("a folder") {
-            refusing_lines(&path.join(entry.expect("an entry").file_name()), found);
+
+    let absolute = Path::new(env!("CARGO_MANIFEST_DIR")).join(path);
+    if absolute.is_dir() {
+        for entry in fs::read_dir(absolute).expect("a folder") {
+            collect_refusing_lines(&path.join(entry.expect("an entry").file_name()), lines);
         }
         return;
     }
-    let calls = REFUSING.split(' ').map(|name| format!("report.{name}("));
-    let calls: Vec<String> = calls
-        .chain([" invalid(", "(invalid(", "forbidden(", "::invalid("].map(str::to_owned))
-        .collect();
-    let source = fs::read_to_string(whole).expect("a source");
+
+    let mut calls: Vec<String> =
+        REFUSING.split(' ').map(|name| format!("report.{name}(")).collect();
+    calls.extend([" invalid(", "(invalid(", "forbidden(", "::invalid("].map(str::to_owned));
+    let source = fs::read_to_string(absolute).expect("a source");
     for (index, line) in source.lines().take_while(|line| *line != "mod tests {").enumerate() {
         if calls.iter().any(|call| line.contains(call.as_str())) {
-            found.insert(format!("{}:{}", path.display(), index + 1));
+            lines.insert(format!("{}:{}", path.display(), index + 1));
         }
     }
 }
@@ -148,21 +171,18 @@ async fn our_answers_are_those_of_the_live_server() {
     let seed: u64 = env::var("SEED").map_or(SEED, |seed| seed.parse().expect("SEED is a number"));
     let cases = Cases::new(seed);
     let mut server = Real::start(&cases).await;
-    let real = answers::answers(&mut server, &cases);
+    let real_answers = answers::answers(&mut server, &cases);
+
     if seed == SEED && env::var_os("UPDATE").is_some_and(|value| value == "1") {
-        let mut file = format!(
-            "# Recorded from kube-apiserver {} by {RECORD}, for the cases {}\n",
-            server.version(),
-            cases.digest()
-        );
-        for (request, answer) in cases.all.iter().flat_map(|case| &case.requests).zip(&real) {
-            file.push_str(&format!("{}\t{answer}\n", request.title));
-        }
-        fs::write(fixture(RECORDED), file).expect("the answers are written");
+        record_answers(&cases, &server.version(), &real_answers);
     }
-    assert_agreement(&cases, &real);
-    assert!(
-        seed != SEED || real == recorded(&cases),
-        "the recorded answers are not the live server's; run {RECORD}"
-    );
+
+    assert_agreement(&cases, &real_answers);
+    if seed == SEED {
+        let is_recording_current = real_answers == recorded_answers(&cases);
+        assert!(
+            is_recording_current,
+            "the recorded answers are not the live server's; run {RECORD_COMMAND}"
+        );
+    }
 }

@@ -1,4 +1,5 @@
-//! Our API server, with objects applied as the event `upgrade` applies them.
+//! Our side of the differential test: the API server of the local target. Objects are applied in
+//! the same way as during the `upgrade` event.
 
 use super::{
     super::{api, deletion, json, merge, store::Store},
@@ -12,12 +13,13 @@ use crate::{
 use serde_json::Value;
 use std::{panic::Location, time::Duration};
 
-/// The real server's default.
+/// How long pods tolerate an unreachable node. This is the real server's default.
 const TOLERATION: Duration = Duration::from_secs(300);
 
+/// Our API server, without controllers.
 pub(super) struct Ours {
     store: Store,
-    /// For each request, the refusals that it met, with the lines that gave them.
+    /// For each request, the refusals that it met, with the source line that gave each.
     pub(super) sites: Vec<Vec<(&'static Location<'static>, String)>>,
 }
 
@@ -26,10 +28,12 @@ impl Ours {
         Self { store: Store::new(), sites: Vec::new() }
     }
 
+    /// Applies the object. Returns it as it is stored, or the refusal.
     fn put(&self, object: &Object) -> Result<Value, String> {
         if let Some(misfit) = object.misfits().into_iter().next() {
             return Err(misfit.reason);
         }
+
         if let Some(live) = self.store.get(&json::key(&object.json))
             && let Some(patch) = strategy_patch(&live, &object.json)
         {
@@ -38,6 +42,7 @@ impl Ours {
             api::change(&self.store, &live, changed, TOLERATION)
                 .map_err(|refusal| refusal.to_string())?;
         }
+
         api::put(&self.store, &object.json, TOLERATION)
             .map(|stored| Value::clone(&stored))
             .map_err(|refusal| refusal.to_string())
@@ -51,15 +56,17 @@ impl Server for Ours {
 
     fn apply(&mut self, request: &Request) -> Result<Value, String> {
         let object = Object::made(request.object.clone(), Place::default());
-        // `check` asks the object as it is written, without defaults.
-        let (predicted, reply) = (object.refusals(), self.put(&object));
+        // The `check` command validates the object as it is written, without defaults.
+        let predicted = object.refusals();
+        let reply = self.put(&object);
         self.sites.push(Refusal::take_sites());
-        match predicted.first() {
-            Some(refusal) if reply.is_ok() => {
-                Err(format!("only `check` refuses {}", refusal.pointer))
-            }
-            _ => reply,
+
+        if reply.is_ok()
+            && let Some(refusal) = predicted.first()
+        {
+            return Err(format!("only `check` refuses {}", refusal.pointer));
         }
+        reply
     }
 
     fn control(&mut self, object: &Value, patch: &Value) {

@@ -1,14 +1,19 @@
-//! kube-apiserver with etcd, on loopback and without controllers.
+//! The real side of the differential test: kube-apiserver with etcd, on loopback and without
+//! controllers. Requests are sent with curl.
 
 use super::{
     super::{
         admission,
         json::{self, list, text},
+        random,
     },
     answers::{self, MALFORMED, ONLY_SERVER_SIDE, Server},
     cases::{Cases, Request},
 };
-use crate::base::wait::{Look, TimedOut, Until};
+use crate::{
+    base::wait::{Look, TimedOut, Until},
+    manifest::pointer,
+};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeSet,
@@ -20,81 +25,110 @@ use std::{
 };
 use tempfile::TempDir;
 
-const PROGRAMS: &str = "/usr/local/lib/kube-apiserver/bin";
+const PROGRAM_FOLDER: &str = "/usr/local/lib/kube-apiserver/bin";
 const LAST_APPLIED: &str =
     "/metadata/annotations/kubectl.kubernetes.io~1last-applied-configuration";
-const APPLY: &str = "application/apply-patch+yaml";
+const APPLY_PATCH: &str = "application/apply-patch+yaml";
+const MERGE_PATCH: &str = "application/merge-patch+json";
 
-/// etcd listens on sockets in its folder.
-const ETCD: &str = "--data-dir=data --listen-client-urls=unix://client:0 \
-                    --advertise-client-urls=unix://client:0 --enable-grpc-gateway=false \
-                    --listen-peer-urls=unix://peer:0 --initial-advertise-peer-urls=unix://peer:0 \
-                    --initial-cluster=default=unix://peer:0";
-const API_SERVER: &str = "--etcd-servers=unix://client:0 --bind-address=127.0.0.1 --advertise-address=127.0.0.1 \
-     --endpoint-reconciler-type=none --cert-dir=. --token-auth-file=users.csv \
-     --service-cluster-ip-range=10.96.0.0/12 --allow-privileged --service-account-issuer=test \
-     --service-account-key-file=accounts.key --service-account-signing-key-file=accounts.key";
+const FORBIDDEN: i64 = 403;
+const NOT_FOUND: i64 = 404;
+const UNPROCESSABLE: i64 = 422;
 
+const WAIT_TIMEOUT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// etcd listens on Unix sockets in the temporary folder.
+const ETCD_ARGUMENTS: &str = "--data-dir=data --listen-client-urls=unix://client:0 \
+    --advertise-client-urls=unix://client:0 --enable-grpc-gateway=false \
+    --listen-peer-urls=unix://peer:0 --initial-advertise-peer-urls=unix://peer:0 \
+    --initial-cluster=default=unix://peer:0";
+const API_SERVER_ARGUMENTS: &str = "--etcd-servers=unix://client:0 --bind-address=127.0.0.1 \
+    --advertise-address=127.0.0.1 --endpoint-reconciler-type=none --cert-dir=. \
+    --token-auth-file=users.csv --service-cluster-ip-range=10.96.0.0/12 --allow-privileged \
+    --service-account-issuer=test --service-account-key-file=accounts.key \
+    --service-account-signing-key-file=accounts.key";
+
+/// A running kube-apiserver with its etcd. Both are killed on drop.
 pub(super) struct Real {
     processes: Vec<Child>,
+    /// The working directory of all programs.
     folder: TempDir,
     url: String,
     bearer: String,
 }
 
 impl Real {
-    /// A new server with the settings of all cases in force.
+    /// Starts a server, and creates the objects that the cases need beforehand.
     pub(super) async fn start(cases: &Cases) -> Self {
         let port = TcpListener::bind("127.0.0.1:0")
             .and_then(|listener| listener.local_addr())
             .expect("a free port")
             .port();
-        let (folder, bearer) = (TempDir::new().expect("a folder"), super::super::random::uid());
-        let mut real = Self {
+        let mut server = Self {
             processes: Vec::new(),
-            folder,
+            folder: TempDir::new().expect("a folder"),
             url: format!("https://127.0.0.1:{port}"),
-            bearer,
+            bearer: random::uid(),
         };
-        let kubeconfig = json!({ "apiVersion": "v1", "kind": "Config", "current-context": "test",
-            "clusters": [{ "name": "test", "cluster": { "server": real.url, "certificate-authority": "apiserver.crt" } }],
-            "users": [{ "name": "test", "user": { "token": real.bearer } }],
-            "contexts": [{ "name": "test", "context": { "cluster": "test", "user": "test" } }] });
-        real.write("kubeconfig", &kubeconfig.to_string());
-        real.write("users.csv", &format!("{},test,1,system:masters\n", real.bearer));
-        let key = real.run(
+        server.write_credentials();
+
+        server.spawn("etcd", ETCD_ARGUMENTS);
+        server.spawn("kube-apiserver", &format!("{API_SERVER_ARGUMENTS} --secure-port={port}"));
+        server.wait_for("ok", "GET", "/readyz", &Value::Null).await;
+
+        server.prepare(cases).await;
+        server
+    }
+
+    /// Returns the server's version, such as `v1.34.3`.
+    pub(super) fn version(&self) -> String {
+        let reply = self.send_json("GET", "/version", APPLY_PATCH, &Value::Null);
+        text(&reply, "/gitVersion").to_owned()
+    }
+
+    /// Writes a kubeconfig, the server's token file and its key for service accounts.
+    fn write_credentials(&self) {
+        let cluster = json!({ "server": self.url, "certificate-authority": "apiserver.crt" });
+        let kubeconfig = json!({
+            "apiVersion": "v1",
+            "kind": "Config",
+            "current-context": "test",
+            "clusters": [{ "name": "test", "cluster": cluster }],
+            "users": [{ "name": "test", "user": { "token": self.bearer } }],
+            "contexts": [{ "name": "test", "context": { "cluster": "test", "user": "test" } }]
+        });
+        self.write("kubeconfig", &kubeconfig.to_string());
+        self.write("users.csv", &format!("{},test,1,system:masters\n", self.bearer));
+
+        let output = self.run(
             "openssl",
             &["ecparam", "-name", "prime256v1", "-genkey", "-noout", "-out", "accounts.key"],
         );
-        assert!(key.status.success(), "{key:?}");
-        real.spawn("etcd", ETCD);
-        real.spawn("kube-apiserver", &format!("{API_SERVER} --secure-port={port}"));
-        real.wait_for("ok", "GET", "/readyz", &Value::Null).await;
-
-        // Admission reads quotas from a cache. This one is counted last, so all are in force once
-        // it is.
-        let metadata = json!({ "name": "last", "namespace": "last" });
-        let quota = json!({ "apiVersion": "v1", "kind": "ResourceQuota", "metadata": metadata, "spec": { "hard": { "secrets": "0" } } });
-        real.create(
-            &json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "last" } }),
-        );
-        real.create(&quota);
-        answers::prepare(&mut real, cases);
-        answers::start_counting(&mut real, &quota);
-        let trial = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata });
-        real.wait_for(
-            "exceeded quota",
-            "PATCH",
-            &format!("{}?fieldManager=test&dryRun=All", path(&trial)),
-            &trial,
-        )
-        .await;
-        real
+        assert!(output.status.success(), "{output:?}");
     }
 
-    /// `v1.34.3`.
-    pub(super) fn version(&self) -> String {
-        text(&self.ask("GET", "/version", APPLY, &Value::Null), "/gitVersion").to_owned()
+    /// Creates the objects that the cases need, and waits until their quotas are enforced.
+    async fn prepare(&mut self, cases: &Cases) {
+        // Admission reads quotas from a cache. This extra quota gets its status last, so all others
+        // are enforced once it is.
+        let namespace =
+            json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "last" } });
+        let metadata = json!({ "name": "last", "namespace": "last" });
+        let quota = json!({
+            "apiVersion": "v1",
+            "kind": "ResourceQuota",
+            "metadata": metadata,
+            "spec": { "hard": { "secrets": "0" } }
+        });
+        self.create(&namespace);
+        self.create(&quota);
+        answers::prepare(self, cases);
+        answers::start_counting(self, &quota);
+
+        let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata });
+        let dry_run = format!("{}?fieldManager=test&dryRun=All", object_path(&secret));
+        self.wait_for("exceeded quota", "PATCH", &dry_run, &secret).await;
     }
 
     fn write(&self, name: &str, content: &str) {
@@ -106,10 +140,11 @@ impl Real {
         output.unwrap_or_else(|error| panic!("{program}: {error}; run: ci/bootstrap --all"))
     }
 
-    /// The process ends with the test's thread, even if that is killed.
+    /// Starts a server process. It ends with the test's thread, even if that is killed.
     fn spawn(&mut self, program: &str, arguments: &str) {
-        let file = Path::new(PROGRAMS).join(program);
+        let file = Path::new(PROGRAM_FOLDER).join(program);
         assert!(file.exists(), "{} is missing; run: ci/bootstrap --api-server", file.display());
+
         let log = File::create(self.folder.path().join(format!("{program}.log"))).expect("a log");
         let mut command = Command::new("setpriv");
         command
@@ -121,128 +156,121 @@ impl Real {
         self.processes.push(command.spawn().expect("setpriv starts"));
     }
 
-    /// The body of the response, or curl's error.
+    /// Sends a request. Returns the body of the response, or curl's error.
     fn send(&self, method: &str, path: &str, content_type: &str, body: &Value) -> String {
-        let (login, content_type) = (
-            format!("Authorization: Bearer {}", self.bearer),
-            format!("Content-Type: {content_type}"),
-        );
-        let (url, data) = (format!("{}{path}", self.url), body.to_string());
-        let mut arguments = vec![
-            "-q",
-            "-sS",
-            "--noproxy",
-            "*",
-            "--cacert",
-            "apiserver.crt",
-            "-X",
-            method,
-            "-H",
-            login.as_str(),
-            url.as_str(),
-        ];
+        let authorization = format!("Authorization: Bearer {}", self.bearer);
+        let content_type = format!("Content-Type: {content_type}");
+        let url = format!("{}{path}", self.url);
+        let data = body.to_string();
+
+        let mut arguments = vec!["-q", "-sS", "--noproxy", "*", "--cacert", "apiserver.crt"];
+        arguments.extend(["-X", method, "-H", authorization.as_str(), url.as_str()]);
         if !body.is_null() {
             arguments.extend(["-H", content_type.as_str(), "--data-binary", data.as_str()]);
         }
+
         let output = self.run("curl", &arguments);
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     }
 
-    fn ask(&self, method: &str, path: &str, content_type: &str, body: &Value) -> Value {
+    /// Sends a request, and parses the response as JSON.
+    fn send_json(&self, method: &str, path: &str, content_type: &str, body: &Value) -> Value {
         let response = self.send(method, path, content_type, body);
         serde_json::from_str(&response)
             .unwrap_or_else(|error| panic!("{method} {path}: {error}: {response}"))
     }
 
-    fn put(&self, object: &Value) -> Value {
-        self.ask("PATCH", &format!("{}?fieldManager=test&force=true", path(object)), APPLY, object)
+    /// Returns the stored object, or a `Status` with the refusal.
+    fn server_side_apply(&self, object: &Value) -> Value {
+        let path = format!("{}?fieldManager=test&force=true", object_path(object));
+        self.send_json("PATCH", &path, APPLY_PATCH, object)
     }
 
-    async fn wait_for(&self, words: &str, method: &str, path: &str, body: &Value) {
-        let look = || async {
-            let response = self.send(method, path, APPLY, body);
-            let is_there = response == words || response.contains(&format!("forbidden: {words}"));
-            Ok::<_, TimedOut>(if is_there { Look::Ready(()) } else { Look::NotYet(response) })
-        };
-        if let Err(error) = Until::within(Duration::from_secs(300))
-            .every(Duration::from_millis(200))
-            .met(path, look)
-            .await
-        {
+    /// Repeats a request until the response is `expected`, or a refusal with that reason.
+    async fn wait_for(&self, expected: &str, method: &str, path: &str, body: &Value) {
+        let poll = || async { Ok::<_, TimedOut>(self.poll(expected, method, path, body)) };
+        let outcome = Until::within(WAIT_TIMEOUT).every(POLL_INTERVAL).met(path, poll).await;
+        if let Err(error) = outcome {
             let logs = ["etcd.log", "kube-apiserver.log"]
                 .map(|name| fs::read_to_string(self.folder.path().join(name)).expect("a log"));
             panic!("{error}\n{}", logs.concat());
         }
     }
 
+    fn poll(&self, expected: &str, method: &str, path: &str, body: &Value) -> Look<()> {
+        let response = self.send(method, path, APPLY_PATCH, body);
+        if response == expected || response.contains(&format!("forbidden: {expected}")) {
+            Look::Ready(())
+        } else {
+            Look::NotYet(response)
+        }
+    }
+
     /// Whether client-side apply would be accepted.
     fn kubectl_applies(&self, object: &Value) -> bool {
         self.write("object.json", &object.to_string());
-        let output = self.run(
-            "kubectl",
-            &[
-                "--kubeconfig=kubeconfig",
-                "--cache-dir=cache",
-                "apply",
-                "--dry-run=server",
-                "-f",
-                "object.json",
-            ],
-        );
+        let mut arguments = vec!["--kubeconfig=kubeconfig", "--cache-dir=cache"];
+        arguments.extend(["apply", "--dry-run=server", "-f", "object.json"]);
+
+        let output = self.run("kubectl", &arguments);
         let error = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() || error.contains(" is invalid"), "kubectl: {error}");
         output.status.success()
+    }
+
+    /// Turns the `Status` with which the server refused a request into an answer line.
+    fn describe_refusal(&self, request: &Request, status: &Value) -> String {
+        match json::number(status, "/code") {
+            Some(FORBIDDEN) => {
+                format!("forbidden {}", answers::without(text(status, "/message"), " (", ')'))
+            }
+            Some(UNPROCESSABLE) if !request.is_mistake && self.kubectl_applies(&request.object) => {
+                ONLY_SERVER_SIDE.to_owned()
+            }
+            Some(UNPROCESSABLE) => {
+                let fields: BTreeSet<String> = list(status, "/details/causes")
+                    .iter()
+                    .map(|cause| answers::field(text(cause, "/field")))
+                    .collect();
+                format!("invalid {}", Vec::from_iter(fields).join(" "))
+            }
+            _ => {
+                assert!(request.is_mistake, "{}: {status}", request.title);
+                MALFORMED.to_owned()
+            }
+        }
     }
 }
 
 impl Server for Real {
     fn create(&mut self, object: &Value) {
-        let stored = self.put(object);
+        let stored = self.server_side_apply(object);
         assert_eq!(stored["kind"], object["kind"], "{stored}");
     }
 
     fn apply(&mut self, request: &Request) -> Result<Value, String> {
-        // kubectl takes from this annotation which fields an update removes.
+        // kubectl reads from this annotation which fields an update removes.
         let mut object = request.object.clone();
         json::set(&mut object, LAST_APPLIED, request.object.to_string().into());
-        let mut reply = self.put(&object);
-        if reply["kind"] != "Status" {
-            crate::manifest::pointer::remove(&mut reply, LAST_APPLIED);
-            return Ok(reply);
+
+        let mut reply = self.server_side_apply(&object);
+        if reply["kind"] == "Status" {
+            return Err(self.describe_refusal(request, &reply));
         }
-        let fields: BTreeSet<String> = list(&reply, "/details/causes")
-            .iter()
-            .map(|cause| answers::field(text(cause, "/field")))
-            .collect();
-        Err(match json::number(&reply, "/code") {
-            Some(403) => {
-                format!("forbidden {}", answers::without(text(&reply, "/message"), " (", ')'))
-            }
-            Some(422) if !request.is_mistake && self.kubectl_applies(&request.object) => {
-                ONLY_SERVER_SIDE.to_owned()
-            }
-            Some(422) => format!("invalid {}", Vec::from_iter(fields).join(" ")),
-            _ => {
-                assert!(request.is_mistake, "{}: {reply}", request.title);
-                MALFORMED.to_owned()
-            }
-        })
+        pointer::remove(&mut reply, LAST_APPLIED);
+        Ok(reply)
     }
 
     fn control(&mut self, object: &Value, patch: &Value) {
-        let part = if json::has(patch, "/status") { "/status" } else { "" };
-        let stored = self.ask(
-            "PATCH",
-            &format!("{}{part}", path(object)),
-            "application/merge-patch+json",
-            patch,
-        );
+        let subresource = if json::has(patch, "/status") { "/status" } else { "" };
+        let path = format!("{}{subresource}", object_path(object));
+        let stored = self.send_json("PATCH", &path, MERGE_PATCH, patch);
         assert_eq!(stored["kind"], object["kind"], "{stored}");
     }
 
     fn delete(&mut self, object: &Value) {
-        let reply = self.ask("DELETE", &path(object), APPLY, &Value::Null);
-        assert!(reply["status"] != "Failure" || reply["code"] == 404, "{reply}");
+        let reply = self.send_json("DELETE", &object_path(object), APPLY_PATCH, &Value::Null);
+        assert!(reply["status"] != "Failure" || reply["code"] == NOT_FOUND, "{reply}");
     }
 }
 
@@ -254,18 +282,19 @@ impl Drop for Real {
     }
 }
 
-fn path(object: &Value) -> String {
-    let (version, key, resource) =
-        (text(object, "/apiVersion"), json::key(object), admission::resource(object));
+/// Returns the object's URL path, such as `/apis/apps/v1/namespaces/a/statefulsets/redis`.
+fn object_path(object: &Value) -> String {
+    let version = text(object, "/apiVersion");
     let root = if version == "v1" { "api" } else { "apis" };
+
+    let key = json::key(object);
     let namespace = if key.namespace.is_empty() {
         String::new()
     } else {
         format!("/namespaces/{}", key.namespace)
     };
-    format!(
-        "/{root}/{version}{namespace}/{}/{}",
-        resource.split('.').next().unwrap_or_default(),
-        key.name
-    )
+
+    let resource_and_group = admission::resource(object);
+    let plural = resource_and_group.split('.').next().unwrap_or_default();
+    format!("/{root}/{version}{namespace}/{plural}/{}", key.name)
 }

@@ -1,5 +1,7 @@
-//! Gives the stand-in for an Alpine image the shell and tools of BusyBox. Without a BusyBox,
-//! imitates how its shell starts a server.
+//! Gives a container with an Alpine or BusyBox image the shell and tools of BusyBox.
+//!
+//! This applies when the image is not unpacked, and programs of this machine stand in for it. If
+//! this machine has no BusyBox, the command is changed to imitate how its shell starts a server.
 
 use super::super::{
     super::runtime::{ContainerSpec, Mount},
@@ -14,6 +16,7 @@ use crate::{
 use serde_json::Value;
 use std::{io, path::Path};
 
+/// Changes the container's spec to use BusyBox, if its image would.
 pub(super) fn adapt(
     spec: &mut ContainerSpec,
     store: &Store,
@@ -21,11 +24,13 @@ pub(super) fn adapt(
     container: &Value,
 ) -> io::Result<()> {
     let image = ImageRef::parse(text(container, "/image"));
-    let runs_on_busybox =
-        image.is_alpine() && image.family().is_some() || shell::is_busybox(&image);
-    if spec.root.lower.is_some() || !runs_on_busybox {
+    let is_known_alpine = image.is_alpine() && image.family().is_some();
+    let runs_on_busybox = is_known_alpine || shell::is_busybox(&image);
+    let has_unpacked_image = spec.root.lower.is_some();
+    if has_unpacked_image || !runs_on_busybox {
         return Ok(());
     }
+
     let Some(installed) = shell::applets().get("sh") else {
         exec_last_command(&mut spec.command);
         return Ok(());
@@ -34,7 +39,7 @@ pub(super) fn adapt(
     let busybox = if replaced.is_empty() {
         installed.clone()
     } else {
-        // It is removed with the logs.
+        // The copy is kept beside the logs, and is removed with them.
         shell::busybox_without(installed, &replaced, &spec.log.with_file_name("busybox"))?
     };
 
@@ -42,8 +47,10 @@ pub(super) fn adapt(
     if image.base() == "alpine" && replaced.contains(&"grep") {
         spec.root.programs.insert("grep".to_owned(), std::env::current_exe()?);
     }
-    for name in shell::applets().keys().filter(|name| !replaced.contains(&name.as_str())) {
-        if spec.mounts.iter().all(|mount| mount.target != Path::new("/usr/local/bin").join(name)) {
+    for name in shell::applets().keys() {
+        let path = Path::new("/usr/local/bin").join(name);
+        let is_mounted_over = spec.mounts.iter().any(|mount| mount.target == path);
+        if !replaced.contains(&name.as_str()) && !is_mounted_over {
             spec.root.programs.entry(name.clone()).or_insert_with(|| busybox.clone());
         }
     }
@@ -51,69 +58,80 @@ pub(super) fn adapt(
     Ok(())
 }
 
+/// Returns the BusyBox tools that would not work for the container's commands, and that the tools
+/// of this machine replace. Returns `None` if the pod has no such container.
 fn replaced_tools(store: &Store, pod: &Value, container: &Value) -> Option<Vec<&'static str>> {
-    let files = ["ConfigMap", "Secret"]
-        .map(|kind| store.list(kind, Some(text(pod, "/metadata/namespace"))))
-        .concat();
-    let objects = files
-        .iter()
-        .map(|file| &**file)
-        .chain([pod])
-        .map(|json| Object::made(json.clone(), Place::default()))
-        .collect();
+    // The container may run scripts from ConfigMaps and Secrets.
+    let mut objects = Vec::new();
+    for kind in ["ConfigMap", "Secret"] {
+        for stored in store.list(kind, Some(text(pod, "/metadata/namespace"))) {
+            objects.push(Object::made(Value::clone(&stored), Place::default()));
+        }
+    }
+    objects.push(Object::made(pod.clone(), Place::default()));
     let set = ManifestSet { objects, remarks: Vec::new() };
+
     let workload = Workload::of(set.objects.last()?)?;
     let container = workload.containers().find(|other| other.json["name"] == container["name"])?;
     Some(shell::replaced_tools(&Index::of(&set), &container))
 }
 
-/// BusyBox's shell becomes the last command of `sh -c`, unless a line break follows it or a trap is
-/// set. Debian's shell never does.
+/// Puts `exec` before the last command of a `sh -c` script, if that command starts a server.
+///
+/// BusyBox's shell replaces itself with the last command, unless a line break follows it or a trap
+/// is set. Debian's shell never does.
 fn exec_last_command(command: &mut [String]) {
-    let is_call = |words: &[String]| {
-        words[0].rsplit('/').next() == Some("sh")
-            && words[1].starts_with('-')
-            && words[1].ends_with('c')
-    };
-    let Some(shell) = command.windows(3).position(is_call) else { return };
-    let script = &mut command[shell + 2];
-    let starts = starts_of_commands(script.trim_end_matches([' ', ';']));
-    let program = |start: usize| {
-        script[start..]
-            .split_whitespace()
-            .next()
-            .and_then(|path| path.rsplit('/').next())
-            .unwrap_or_default()
-    };
-    let last = starts.last().copied().unwrap_or_default();
-    let is_server = ["-server", "-sentinel"]
-        .iter()
-        .any(|suffix| products::is_redis_with(program(last), suffix));
-    if (is_server || program(last) == "docker-entrypoint.sh")
-        && starts.iter().all(|start| program(*start) != "trap")
-    {
-        script.insert_str(last, "exec ");
+    let shell_call = command.windows(3).position(|words| is_shell_call(&words[0], &words[1]));
+    let Some(shell_index) = shell_call else { return };
+    let script = &mut command[shell_index + 2];
+
+    let starts = command_offsets(script.trim_end_matches([' ', ';']));
+    let last_start = starts.last().copied().unwrap_or_default();
+    let sets_trap = starts.iter().any(|&start| program_name(&script[start..]) == "trap");
+    if starts_server(program_name(&script[last_start..])) && !sets_trap {
+        script.insert_str(last_start, "exec ");
     }
 }
 
-/// The offset after each separator outside quotes and parentheses.
-fn starts_of_commands(script: &str) -> Vec<usize> {
+/// Whether two words are `sh -c`, or a variant such as `/bin/sh -ec`.
+fn is_shell_call(program: &str, options: &str) -> bool {
+    program.rsplit('/').next() == Some("sh") && options.starts_with('-') && options.ends_with('c')
+}
+
+/// Returns the first word of a command, without its directory.
+fn program_name(command: &str) -> &str {
+    let path = command.split_whitespace().next().unwrap_or_default();
+    path.rsplit('/').next().unwrap_or_default()
+}
+
+fn starts_server(program: &str) -> bool {
+    products::is_redis_with(program, "-server")
+        || products::is_redis_with(program, "-sentinel")
+        || program == "docker-entrypoint.sh"
+}
+
+/// Returns the byte offsets at which the commands of a script start: 0, and the offset after each
+/// separator outside quotes and parentheses.
+fn command_offsets(script: &str) -> Vec<usize> {
     let mut starts = vec![0];
     let mut quote = None;
     let mut depth = 0_usize;
-    let mut letters = script.char_indices();
-    while let Some((at, letter)) = letters.next() {
-        match (quote, letter) {
-            (None | Some('"'), '\\') | (None, '>')
-                if letter == '\\' || script[at..].starts_with(">&") =>
-            {
-                letters.next();
+    let mut characters = script.char_indices();
+    while let Some((offset, character)) = characters.next() {
+        match (quote, character) {
+            // A backslash escapes the next character.
+            (None | Some('"'), '\\') => {
+                characters.next();
             }
-            (Some(open), _) if open == letter => quote = None,
-            (None, '\'' | '"' | '`') => quote = Some(letter),
+            // The `&` of a redirection such as `2>&1` is no separator.
+            (None, '>') if script[offset..].starts_with(">&") => {
+                characters.next();
+            }
+            (Some(open), _) if open == character => quote = None,
+            (None, '\'' | '"' | '`') => quote = Some(character),
             (None, '(') => depth += 1,
             (None, ')') => depth = depth.saturating_sub(1),
-            (None, ';' | '&' | '|' | '\n') if depth == 0 => starts.push(at + 1),
+            (None, ';' | '&' | '|' | '\n') if depth == 0 => starts.push(offset + 1),
             _ => {}
         }
     }

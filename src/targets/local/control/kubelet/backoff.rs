@@ -1,41 +1,56 @@
-//! How long a container that ended waits for its next start: at first not at all, then 10 s,
-//! doubled up to five minutes.
+//! Computes how long a container that exited waits for its restart. The first restart is
+//! immediate. After that the wait starts at 10 s and doubles up to five minutes.
 
 use std::time::Duration;
 use tokio::time::Instant;
 
-const FIRST: Duration = Duration::from_secs(10);
-const MOST: Duration = Duration::from_secs(300);
+const INITIAL_WAIT: Duration = Duration::from_secs(10);
+const MAX_WAIT: Duration = Duration::from_secs(300);
+/// The back-off starts over if a container runs for longer than this.
+const RESET_AFTER: Duration = Duration::from_secs(600);
 
-/// The memory of one container's restarts.
+/// The restart back-off of one container.
 #[derive(Debug, Default)]
 pub(super) struct Backoff {
-    last: Option<(Duration, Instant)>,
+    last_restart: Option<LastRestart>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct LastRestart {
+    time: Instant,
+    /// The wait before the next restart.
+    next_wait: Duration,
 }
 
 impl Backoff {
-    /// When a container that ended at `ended` may be started; in the past where it may be at once.
-    pub(super) fn ready_at(&self, ended: Instant) -> Instant {
-        match self.last {
-            Some((wait, at)) if ended.saturating_duration_since(at) <= MOST * 2 => ended + wait,
-            _ => ended,
+    /// Returns the earliest restart time of a container that exited at `exited_at`. The time is in
+    /// the past if the container may restart at once.
+    pub(super) fn ready_at(&self, exited_at: Instant) -> Instant {
+        match self.wait_after(exited_at) {
+            Some(wait) => exited_at + wait,
+            None => exited_at,
         }
     }
 
-    /// How long the wait is that it stands in.
+    /// Returns the length of the current back-off.
     pub(super) fn wait(&self) -> Duration {
-        self.last.map_or(FIRST, |(wait, _)| wait)
+        self.last_restart.map_or(INITIAL_WAIT, |restart| restart.next_wait)
     }
 
-    /// It is started again after it ended at `ended`.
-    pub(super) fn restarted(&mut self, ended: Instant) {
-        let wait = match self.last {
-            Some((wait, at)) if ended.saturating_duration_since(at) <= MOST * 2 => {
-                (wait * 2).min(MOST)
-            }
-            _ => FIRST,
+    /// Records the restart of a container that exited at `exited_at`.
+    pub(super) fn restarted(&mut self, exited_at: Instant) {
+        let next_wait = match self.wait_after(exited_at) {
+            Some(wait) => (wait * 2).min(MAX_WAIT),
+            None => INITIAL_WAIT,
         };
-        self.last = Some((wait, Instant::now()));
+        self.last_restart = Some(LastRestart { time: Instant::now(), next_wait });
+    }
+
+    /// Returns the wait that follows an exit, or `None` if there was no recent restart.
+    fn wait_after(&self, exited_at: Instant) -> Option<Duration> {
+        let restart = self.last_restart?;
+        let uptime = exited_at.saturating_duration_since(restart.time);
+        (uptime <= RESET_AFTER).then_some(restart.next_wait)
     }
 }
 

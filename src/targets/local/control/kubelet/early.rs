@@ -1,5 +1,7 @@
-//! Lets a container be ready before the delays of its probes have passed, and computes when a
-//! kubelet would have found it ready.
+//! Marks a container as ready before the initial delays of its probes have passed.
+//!
+//! This saves a run the wait. The time at which a real kubelet would have found the container
+//! ready is computed and recorded instead.
 
 use super::{
     super::{super::runtime::Running, json::text},
@@ -12,12 +14,12 @@ use serde_json::Value;
 use std::{sync::PoisonError, time::Duration};
 use tokio::time::Instant;
 
-const FIRST_TRY: Duration = Duration::from_millis(100);
-const RAREST: Duration = Duration::from_secs(2);
+const FIRST_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Worker {
-    /// Whether the container was made ready ahead of time. All its probes must pass, so that none
-    /// is hidden which would kill it.
+    /// Polls the container's probes, and marks it ready as soon as they all pass. Returns `false`
+    /// if it became ready in the normal way, or if probe delays may not be skipped.
     pub(super) async fn becomes_ready_early(
         &self,
         spec: &Value,
@@ -25,59 +27,88 @@ impl Worker {
         started: Instant,
     ) -> bool {
         let name = text(spec, "/name");
-        let probes =
-            ["startupProbe", "readinessProbe", "livenessProbe"].map(|kind| given(spec, kind));
-        let [startup, readiness, _] = probes.map(|probe| probe.map(Rhythm::of));
+        let startup = given(spec, "startupProbe").map(Rhythm::of);
+        let readiness = given(spec, "readinessProbe").map(Rhythm::of);
+
         // Probes without a delay run at once anyway.
-        let mut nap = if ready_after(startup, readiness, Duration::ZERO).is_zero() {
-            FIRST_REPORT
-        } else {
-            FIRST_TRY
-        };
-        let is_open = || {
-            self.cluster.skips_waits().probe_delays
-                && self.status_of(name, |status| !status.ready).unwrap_or(false)
-        };
+        let has_no_delay = ready_after(startup, readiness, Duration::ZERO).is_zero();
+        let mut interval = if has_no_delay { FIRST_REPORT } else { FIRST_POLL_INTERVAL };
+
         loop {
-            pause(nap).await;
-            nap = RAREST.min(nap * 3 / 2);
-            if !is_open() {
+            pause(interval).await;
+            interval = MAX_POLL_INTERVAL.min(interval * 3 / 2);
+            if !self.may_become_ready_early(name) {
                 return false;
             }
-            let (age, mut passes) = (started.elapsed(), true);
-            for probe in probes.into_iter().flatten() {
-                passes = passes
-                    && self.found(spec, probe, Rhythm::of(probe), running).await == Found::Success;
-            }
-            if passes && is_open() {
-                let due = (started + ready_after(startup, readiness, age)).into_std();
-                let mut latest =
-                    self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner);
-                latest
-                    .entry(self.key.clone())
-                    .and_modify(|known| *known = due.max(*known))
-                    .or_insert(due);
-                self.change(name, |status| (status.started, status.ready) = (true, true));
+
+            let age = started.elapsed();
+            if self.passes_all_probes(spec, running).await && self.may_become_ready_early(name) {
+                self.mark_ready_early(name, started + ready_after(startup, readiness, age));
                 return true;
             }
         }
     }
+
+    fn may_become_ready_early(&self, name: &str) -> bool {
+        self.cluster.skips_waits().probe_delays
+            && self.status_of(name, |status| !status.ready).unwrap_or(false)
+    }
+
+    /// Runs each probe once. All must pass, so that skipping the delays does not hide a probe that
+    /// would kill the container.
+    async fn passes_all_probes(&self, spec: &Value, running: &Running) -> bool {
+        for field in ["startupProbe", "readinessProbe", "livenessProbe"] {
+            let Some(probe) = given(spec, field) else { continue };
+            if self.found(spec, probe, Rhythm::of(probe), running).await != Found::Success {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Marks the container as ready, and records that a real kubelet would do so only at `due`.
+    fn mark_ready_early(&self, name: &str, due: Instant) {
+        let due = due.into_std();
+        let mut skipped_until =
+            self.cluster.skipped_until.lock().unwrap_or_else(PoisonError::into_inner);
+        let latest = skipped_until.entry(self.key.clone()).or_insert(due);
+        *latest = due.max(*latest);
+
+        self.change(name, |status| {
+            status.started = true;
+            status.ready = true;
+        });
+    }
 }
 
-/// When a container is ready whose probes pass from this age on.
+/// Returns the age at which a kubelet finds a container ready whose probes pass from `age` on.
 fn ready_after(startup: Option<Rhythm>, readiness: Option<Rhythm>, age: Duration) -> Duration {
-    let passed = |rhythm: Rhythm, begins: Duration, first: Duration| {
-        if rhythm.delay.is_zero() && age < begins + FIRST_REPORT {
-            return age.max(begins);
-        }
-        let failures = age.saturating_sub(first).as_millis().div_ceil(rhythm.period.as_millis());
-        first + rhythm.period * u32::try_from(failures).unwrap_or(0)
+    let started = match startup {
+        Some(timing) => first_success(timing, Duration::ZERO, first_tick(timing), age),
+        None => Duration::ZERO,
     };
-    let started =
-        startup.map_or(Duration::ZERO, |rhythm| passed(rhythm, Duration::ZERO, first_tick(rhythm)));
-    readiness.map_or(started, |rhythm| {
-        passed(rhythm, started, rhythm.delay.max(started)) + rhythm.period * (rhythm.successes - 1)
-    })
+    let Some(timing) = readiness else { return started };
+
+    let first_run = timing.delay.max(started);
+    let further_successes = timing.successes - 1;
+    first_success(timing, started, first_run, age) + timing.period * further_successes
+}
+
+/// Returns the container's age when a probe first succeeds. The probe is enabled at `enabled_at`,
+/// has its first periodic run at `first_run`, and would pass from `passes_from` on.
+fn first_success(
+    timing: Rhythm,
+    enabled_at: Duration,
+    first_run: Duration,
+    passes_from: Duration,
+) -> Duration {
+    if timing.delay.is_zero() && passes_from < enabled_at + FIRST_REPORT {
+        return passes_from.max(enabled_at);
+    }
+
+    let failing_for = passes_from.saturating_sub(first_run);
+    let failures = failing_for.as_millis().div_ceil(timing.period.as_millis());
+    first_run + timing.period * u32::try_from(failures).unwrap_or(0)
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! A container's environment: Services that are there, ConfigMaps, Secrets, fields and plain
-//! values.
+//! Builds a container's environment variables from Services, ConfigMaps, Secrets, the downward API
+//! and literal values.
 
 use super::{
     super::{
@@ -11,158 +11,199 @@ use super::{
 use crate::manifest::{expand_within, guard::Guard, json::bytes};
 use serde_json::Value;
 
-/// Variables in order, later ones replacing earlier.
+/// Environment variables, in the order in which they were first set.
 #[derive(Debug, Default)]
 pub(super) struct Environment(Vec<(String, String)>);
 
 impl Environment {
-    /// Sets a variable.
+    /// Sets a variable, replacing any earlier value.
     pub(super) fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
-        let (name, value) = (name.into(), value.into());
+        let name = name.into();
+        let value = value.into();
         match self.0.iter_mut().find(|(other, _)| *other == name) {
-            Some((_, place)) => *place = value,
+            Some((_, old_value)) => *old_value = value,
             None => self.0.push((name, value)),
         }
     }
 
-    /// The value of a variable.
     pub(super) fn get(&self, name: &str) -> Option<String> {
         self.0.iter().find(|(other, _)| other == name).map(|(_, value)| value.clone())
     }
 
-    /// All of them.
+    /// Returns the name and value of each variable.
     pub(super) fn into_pairs(self) -> Vec<(String, String)> {
         self.0
     }
 }
 
-/// What the cluster gives a container beside its image's environment; the error is the kubelet's
-/// reason not to start it.
+/// Returns the variables that the cluster gives a container in addition to those of its image. The
+/// error is the kubelet's reason not to start the container.
 pub(super) fn of(store: &Store, pod: &Value, container: &Value) -> Result<Environment, String> {
     let namespace = text(pod, "/metadata/namespace");
-    let services = services(store, namespace, pod["spec"]["enableServiceLinks"] != false);
-    let mut own = Environment::default();
+    let has_service_links = pod["spec"]["enableServiceLinks"] != false;
+    let services = service_variables(store, namespace, has_service_links);
+
+    let mut declared = Environment::default();
     for source in list(container, "/envFrom") {
-        let prefix = text(source, "/prefix");
-        for (kind, field) in [("ConfigMap", "configMapRef"), ("Secret", "secretRef")] {
-            let reference = &source[field];
-            if reference.is_null() {
-                continue;
-            }
-            let name = text(reference, "/name");
-            match store.get(&key_of(kind, namespace, name)) {
-                None if reference["optional"] == true => {}
-                None => return Err(format!("{} {name:?} not found", kind.to_lowercase())),
-                Some(object) => {
-                    for (key, value) in object["data"].as_object().into_iter().flatten() {
-                        own.set(format!("{prefix}{key}"), data(kind, value));
-                    }
-                }
-            }
-        }
+        import_variables(&mut declared, store, namespace, source)?;
     }
+
     let guard = Guard::default();
     for variable in list(container, "/env") {
         let name = text(variable, "/name");
-        let value = if variable["valueFrom"].is_null() {
-            let known = |name: &str| own.get(name).or_else(|| services.get(name));
-            Some(
-                expand_within(&guard, text(variable, "/value"), &known)
-                    .map_err(|refused| format!("the variable {name} {refused}"))?,
-            )
-        } else {
-            referenced(store, pod, container, &variable["valueFrom"])?
-        };
-        if let Some(value) = value {
-            own.set(name, value);
+        let value_from = &variable["valueFrom"];
+        if value_from.is_null() {
+            let lookup = |name: &str| declared.get(name).or_else(|| services.get(name));
+            let value = expand_within(&guard, text(variable, "/value"), &lookup)
+                .map_err(|refused| format!("the variable {name} {refused}"))?;
+            declared.set(name, value);
+        } else if let Some(value) = resolve_value_from(store, pod, container, value_from)? {
+            declared.set(name, value);
         }
     }
-    let mut all = services;
-    own.into_pairs().into_iter().for_each(|(name, value)| all.set(name, value));
-    Ok(all)
+
+    let mut environment = services;
+    for (name, value) in declared.into_pairs() {
+        environment.set(name, value);
+    }
+    Ok(environment)
 }
 
-fn data(kind: &str, value: &Value) -> String {
+/// Sets a variable for each key of the ConfigMap or Secret that an `envFrom` entry names.
+fn import_variables(
+    environment: &mut Environment,
+    store: &Store,
+    namespace: &str,
+    source: &Value,
+) -> Result<(), String> {
+    let prefix = text(source, "/prefix");
+    for (kind, field) in [("ConfigMap", "configMapRef"), ("Secret", "secretRef")] {
+        let reference = &source[field];
+        if reference.is_null() {
+            continue;
+        }
+
+        let name = text(reference, "/name");
+        let object = match store.get(&key_of(kind, namespace, name)) {
+            Some(object) => object,
+            None if reference["optional"] == true => continue,
+            None => return Err(format!("{} {name:?} not found", kind.to_lowercase())),
+        };
+
+        let Some(data) = object["data"].as_object() else { continue };
+        for (key, value) in data {
+            environment.set(format!("{prefix}{key}"), decode_value(kind, value));
+        }
+    }
+    Ok(())
+}
+
+/// Returns a `data` value of a ConfigMap or Secret as text.
+fn decode_value(kind: &str, value: &Value) -> String {
     if kind == "Secret" {
-        // Admission takes nothing into a Secret that is no base64.
+        // Admission rejects a Secret with invalid base64.
         String::from_utf8_lossy(&bytes(value).unwrap_or_default()).into_owned()
     } else {
         value.as_str().unwrap_or_default().to_owned()
     }
 }
 
-fn referenced(
+/// Returns the value that a `valueFrom` refers to, or `None` if the variable stays unset.
+fn resolve_value_from(
     store: &Store,
     pod: &Value,
     container: &Value,
-    from: &Value,
+    value_from: &Value,
 ) -> Result<Option<String>, String> {
+    if !value_from["fieldRef"].is_null() {
+        return fields::field(pod, text(value_from, "/fieldRef/fieldPath")).map(Some);
+    }
+    if !value_from["resourceFieldRef"].is_null() {
+        return fields::resource(pod, container, &value_from["resourceFieldRef"]).map(Some);
+    }
+
     let namespace = text(pod, "/metadata/namespace");
-    if !from["fieldRef"].is_null() {
-        return fields::field(pod, text(from, "/fieldRef/fieldPath")).map(Some);
-    }
-    if !from["resourceFieldRef"].is_null() {
-        return fields::resource(pod, container, &from["resourceFieldRef"]).map(Some);
-    }
     for (kind, field) in [("ConfigMap", "configMapKeyRef"), ("Secret", "secretKeyRef")] {
-        let reference = &from[field];
-        if reference.is_null() {
-            continue;
+        let reference = &value_from[field];
+        if !reference.is_null() {
+            return resolve_key_reference(store, kind, namespace, reference);
         }
-        let (name, key, optional) =
-            (text(reference, "/name"), text(reference, "/key"), reference["optional"] == true);
-        let Some(object) = store.get(&key_of(kind, namespace, name)) else {
-            return if optional {
-                Ok(None)
-            } else {
-                Err(format!("{} {name:?} not found", kind.to_lowercase()))
-            };
-        };
-        return match object["data"].get(key) {
-            Some(value) => Ok(Some(data(kind, value))),
-            None if optional => Ok(None),
-            None => Err(format!("couldn't find key {key} in {kind} {namespace}/{name}")),
-        };
     }
     Ok(None)
 }
 
-/// The variables that Kubernetes sets for existing Services: `REDIS_SERVICE_HOST`,
-/// `REDIS_PORT=tcp://…`.
-fn services(store: &Store, namespace: &str, links: bool) -> Environment {
+/// Returns the value of a key of a ConfigMap or Secret, or `None` if it is optional and missing.
+fn resolve_key_reference(
+    store: &Store,
+    kind: &str,
+    namespace: &str,
+    reference: &Value,
+) -> Result<Option<String>, String> {
+    let name = text(reference, "/name");
+    let key = text(reference, "/key");
+    let is_optional = reference["optional"] == true;
+
+    let object = match store.get(&key_of(kind, namespace, name)) {
+        Some(object) => object,
+        None if is_optional => return Ok(None),
+        None => return Err(format!("{} {name:?} not found", kind.to_lowercase())),
+    };
+    match object["data"].get(key) {
+        Some(value) => Ok(Some(decode_value(kind, value))),
+        None if is_optional => Ok(None),
+        None => Err(format!("couldn't find key {key} in {kind} {namespace}/{name}")),
+    }
+}
+
+/// Returns the variables that Kubernetes sets for existing Services, such as `REDIS_SERVICE_HOST`
+/// and `REDIS_PORT=tcp://…`.
+fn service_variables(store: &Store, namespace: &str, has_service_links: bool) -> Environment {
     let mut environment = Environment::default();
     for service in store.list("Service", None) {
-        let (name, of) = (text(&service, "/metadata/name"), text(&service, "/metadata/namespace"));
+        let name = text(&service, "/metadata/name");
+        let service_namespace = text(&service, "/metadata/namespace");
         let address = text(&service, "/spec/clusterIP");
-        let api = of == "default" && name == "kubernetes";
-        if matches!(address, "" | "None") || !(api || (links && of == namespace)) {
-            continue;
-        }
-        let prefix = name.to_uppercase().replace('-', "_");
-        environment.set(format!("{prefix}_SERVICE_HOST"), address);
-        for (index, port) in list(&service, "/spec/ports").iter().enumerate() {
-            let number = number(port, "/port").unwrap_or(0).to_string();
-            let protocol = port["protocol"].as_str().unwrap_or("TCP");
-            let url = format!("{}://{address}:{number}", protocol.to_lowercase());
-            if index == 0 {
-                environment.set(format!("{prefix}_SERVICE_PORT"), &number);
-                environment.set(format!("{prefix}_PORT"), &url);
-            }
-            let port_name = text(port, "/name");
-            if !port_name.is_empty() {
-                environment.set(
-                    format!("{prefix}_SERVICE_PORT_{}", port_name.to_uppercase().replace('-', "_")),
-                    &number,
-                );
-            }
-            let one = format!("{prefix}_PORT_{number}_{protocol}");
-            environment.set(&one, &url);
-            environment.set(format!("{one}_PROTO"), protocol.to_lowercase());
-            environment.set(format!("{one}_PORT"), &number);
-            environment.set(format!("{one}_ADDR"), address);
+
+        let has_address = !matches!(address, "" | "None");
+        let is_api_server = service_namespace == "default" && name == "kubernetes";
+        let is_linked = has_service_links && service_namespace == namespace;
+        if has_address && (is_api_server || is_linked) {
+            add_service(&mut environment, name, address, list(&service, "/spec/ports"));
         }
     }
     environment
+}
+
+fn add_service(environment: &mut Environment, name: &str, address: &str, ports: &[Value]) {
+    let prefix = to_variable_name(name);
+    environment.set(format!("{prefix}_SERVICE_HOST"), address);
+
+    for (index, port) in ports.iter().enumerate() {
+        let port_number = number(port, "/port").unwrap_or(0).to_string();
+        let protocol = port["protocol"].as_str().unwrap_or("TCP");
+        let url = format!("{}://{address}:{port_number}", protocol.to_lowercase());
+
+        if index == 0 {
+            environment.set(format!("{prefix}_SERVICE_PORT"), &port_number);
+            environment.set(format!("{prefix}_PORT"), &url);
+        }
+
+        let port_name = to_variable_name(text(port, "/name"));
+        if !port_name.is_empty() {
+            environment.set(format!("{prefix}_SERVICE_PORT_{port_name}"), &port_number);
+        }
+
+        let port_prefix = format!("{prefix}_PORT_{port_number}_{protocol}");
+        environment.set(&port_prefix, &url);
+        environment.set(format!("{port_prefix}_PROTO"), protocol.to_lowercase());
+        environment.set(format!("{port_prefix}_PORT"), &port_number);
+        environment.set(format!("{port_prefix}_ADDR"), address);
+    }
+}
+
+/// Turns `my-redis` into `MY_REDIS`.
+fn to_variable_name(name: &str) -> String {
+    name.to_uppercase().replace('-', "_")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The downward API: fields of the pod and resources of its containers as text.
+//! The downward API: renders the fields of a pod and the resources of its containers as text.
 
 use super::super::{
     json::{list, text},
@@ -7,71 +7,80 @@ use super::super::{
 use crate::manifest::Quantity;
 use serde_json::Value;
 
-/// The value of a `fieldRef`; the error is the kubelet's.
+/// Returns the value of a `fieldRef`. The error is the kubelet's message.
 pub(super) fn field(pod: &Value, path: &str) -> Result<String, String> {
-    let lines = |field: &str| {
-        let map = pod["metadata"][field].as_object().into_iter().flatten();
-        map.map(|(name, value)| format!("{name}={:?}", value.as_str().unwrap_or_default()))
-            .collect::<Vec<_>>()
-            .join("\n")
-    };
-    if let Some((field, key)) = path.strip_suffix("']").and_then(|path| path.split_once("['")) {
-        let map = match field {
-            "metadata.labels" => "labels",
-            "metadata.annotations" => "annotations",
+    let metadata = &pod["metadata"];
+
+    // A path such as `metadata.labels['app']` selects one entry of a map.
+    if let Some((map_path, key)) = path.strip_suffix("']").and_then(|path| path.split_once("['")) {
+        let map = match map_path {
+            "metadata.labels" => &metadata["labels"],
+            "metadata.annotations" => &metadata["annotations"],
             _ => return Err(format!("unsupported fieldPath: {path}")),
         };
-        return Ok(pod["metadata"][map]
-            .get(key)
-            .and_then(Value::as_str)
-            .unwrap_or_default()
-            .to_owned());
+        return Ok(map[key].as_str().unwrap_or_default().to_owned());
     }
-    let node = || super::NODE_ADDRESS.to_string();
+
     Ok(match path {
         "metadata.name" => text(pod, "/metadata/name").to_owned(),
         "metadata.namespace" => text(pod, "/metadata/namespace").to_owned(),
         "metadata.uid" => text(pod, "/metadata/uid").to_owned(),
-        "metadata.labels" => lines("labels"),
-        "metadata.annotations" => lines("annotations"),
+        "metadata.labels" => format_map(&metadata["labels"]),
+        "metadata.annotations" => format_map(&metadata["annotations"]),
         "spec.nodeName" => text(pod, "/spec/nodeName").to_owned(),
         "spec.serviceAccountName" => text(pod, "/spec/serviceAccountName").to_owned(),
         "status.podIP" | "status.podIPs" => text(pod, "/status/podIP").to_owned(),
-        "status.hostIP" | "status.hostIPs" => node(),
+        "status.hostIP" | "status.hostIPs" => super::NODE_ADDRESS.to_string(),
         _ => return Err(format!("unsupported fieldPath: {path}")),
     })
 }
 
-/// The value of a `resourceFieldRef` for a container, which it may name itself; a missing limit, or
-/// one of zero, is what the node has.
+/// Formats labels or annotations with one `name="value"` per line.
+fn format_map(map: &Value) -> String {
+    let Some(entries) = map.as_object() else { return String::new() };
+    let lines: Vec<String> = entries
+        .iter()
+        .map(|(name, value)| format!("{name}={:?}", value.as_str().unwrap_or_default()))
+        .collect();
+    lines.join("\n")
+}
+
+/// Returns the value of a `resourceFieldRef` for `container`, or for the container that the
+/// reference names. A limit that is missing or zero stands for the node's allocatable amount.
 pub(super) fn resource(
     pod: &Value,
     container: &Value,
     reference: &Value,
 ) -> Result<String, String> {
-    let named = text(reference, "/containerName");
-    let containers =
-        || list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"));
-    let container = if named.is_empty() {
-        container
-    } else {
-        containers().find(|other| text(other, "/name") == named).unwrap_or(container)
+    let container = match text(reference, "/containerName") {
+        "" => container,
+        name => find_container(pod, name).unwrap_or(container),
     };
     let resource = text(reference, "/resource");
-    let (kind, name) = resource
-        .split_once('.')
-        .ok_or_else(|| format!("unsupported container resource : {resource}"))?;
-    let amount =
-        |value: &Value| Quantity::of(value).ok().filter(|amount| *amount > Quantity::default());
-    let amount_here = match container["resources"][kind].get(name).and_then(amount) {
-        Some(value) => value,
-        None if kind == "limits" => {
+    let Some((section, name)) = resource.split_once('.') else {
+        return Err(format!("unsupported container resource : {resource}"));
+    };
+
+    let amount = match container["resources"][section].get(name).and_then(positive_quantity) {
+        Some(declared) => declared,
+        None if section == "limits" => {
             machine::allocatable(name).map(Quantity::from).unwrap_or_default()
         }
         None => Quantity::default(),
     };
-    let divisor = reference.get("divisor").and_then(amount);
-    Ok(amount_here.in_units_of(divisor.unwrap_or(Quantity::from(1))).to_string())
+    let divisor = reference.get("divisor").and_then(positive_quantity);
+    Ok(amount.in_units_of(divisor.unwrap_or(Quantity::from(1))).to_string())
+}
+
+fn find_container<'a>(pod: &'a Value, name: &str) -> Option<&'a Value> {
+    list(pod, "/spec/containers")
+        .iter()
+        .chain(list(pod, "/spec/initContainers"))
+        .find(|container| text(container, "/name") == name)
+}
+
+fn positive_quantity(value: &Value) -> Option<Quantity> {
+    Quantity::of(value).ok().filter(|amount| *amount > Quantity::default())
 }
 
 #[cfg(test)]

@@ -1,4 +1,7 @@
 //! The kubelets of all nodes: a worker for each pod that is bound to a node with power.
+//!
+//! A worker is a task that prepares the volumes of its pod, runs and probes the containers, and
+//! writes the pod's status to the store.
 
 mod alpine;
 mod backoff;
@@ -32,78 +35,85 @@ use std::{
 };
 use tokio::task::JoinHandle;
 
-/// The address that all nodes share: probes come from it.
+/// The address that all nodes share. Probes come from this address.
 const NODE_ADDRESS: Ipv4Addr = Network::NODE;
 
-/// The pods that run here, by UID.
+/// The pods that run on this machine, by UID.
 #[derive(Default)]
 pub(super) struct Kubelets {
-    pods: Mutex<BTreeMap<String, Tracked>>,
+    pods: Mutex<BTreeMap<String, TrackedPod>>,
 }
 
-struct Tracked {
+struct TrackedPod {
     runtime: Arc<PodRuntime>,
     worker: JoinHandle<()>,
 }
 
-impl Tracked {
-    /// Its worker has something left to do.
+impl TrackedPod {
+    /// Whether the pod's worker still has work to do.
     fn is_alive(&self) -> bool {
         !self.runtime.is_gone() && !self.worker.is_finished()
     }
 }
 
 impl Kubelets {
-    /// The running parts of a pod.
+    /// Returns the sandbox and processes of a pod, or `None` if no worker is tracked for it.
     pub(super) fn pod(&self, uid: &str) -> Option<Arc<PodRuntime>> {
         self.lock().get(uid).map(|tracked| tracked.runtime.clone())
     }
 
-    /// Starts workers for pods that have none; forgets those that are done.
+    /// Starts a worker for each pod that needs one, and forgets deleted pods whose worker is done.
     pub(super) fn reconcile(&self, cluster: &Arc<Cluster>) {
-        let pods = cluster.store.list("Pod", None);
+        let stored_pods = cluster.store.list("Pod", None);
         let mut tracked = self.lock();
         tracked.retain(|uid, pod| {
-            pod.is_alive() || pods.iter().any(|pod| text(pod, "/metadata/uid") == uid)
+            pod.is_alive() || stored_pods.iter().any(|stored| text(stored, "/metadata/uid") == uid)
         });
-        for pod in pods {
+
+        for pod in stored_pods {
             let uid = text(&pod, "/metadata/uid");
             let node = text(&pod, "/spec/nodeName");
-            if node.is_empty()
-                || !cluster.nodes.is_up(node)
-                || tracked.get(uid).is_some_and(Tracked::is_alive)
-            {
+            let is_on_running_node = !node.is_empty() && cluster.nodes.is_up(node);
+            if !is_on_running_node || tracked.get(uid).is_some_and(TrackedPod::is_alive) {
                 continue;
             }
-            let known = tracked.get(uid).map(|pod| pod.runtime.clone());
-            if pods::is_finished(&pod) && (known.is_some() || !pods::is_terminating(&pod)) {
+
+            let previous = tracked.get(uid).map(|pod| pod.runtime.clone());
+            // A finished pod gets a worker only to complete its deletion.
+            let awaits_deletion = previous.is_none() && pods::is_terminating(&pod);
+            if pods::is_finished(&pod) && !awaits_deletion {
                 continue;
             }
-            let runtime = Arc::new(PodRuntime::new(node, known.as_deref()));
+
+            let runtime = Arc::new(PodRuntime::new(node, previous.as_deref()));
             let worker = tokio::spawn(pod::run(cluster.clone(), pod.clone(), runtime.clone()));
-            tracked.insert(uid.to_owned(), Tracked { runtime, worker });
+            tracked.insert(uid.to_owned(), TrackedPod { runtime, worker });
         }
     }
 
-    /// Takes power from the pods for which `of` says so; returns once nothing of them runs.
-    pub(super) async fn cut_power(&self, of: impl Fn(&PodRuntime) -> bool) {
-        let hit: Vec<Arc<PodRuntime>> = self
+    /// Cuts the power of the affected pods. Returns once none of their processes runs.
+    pub(super) async fn cut_power(&self, is_affected: impl Fn(&PodRuntime) -> bool) {
+        let affected: Vec<Arc<PodRuntime>> = self
             .lock()
             .values()
-            .filter(|pod| of(&pod.runtime))
+            .filter(|pod| is_affected(&pod.runtime))
             .map(|pod| pod.runtime.clone())
             .collect();
-        // All off the network first, so that none of them sees another one go.
-        futures::future::join_all(hit.iter().map(|pod| pod.unplug())).await;
-        Self::power_off(&hit).await;
+
+        // All pods leave the network first, so that none of them sees another one stop.
+        futures::future::join_all(affected.iter().map(|pod| pod.unplug())).await;
+        Self::power_off(&affected).await;
     }
 
-    /// Ends every pod, with nobody left to see in which order they go: pulling plugs would take the
-    /// kernel tens of milliseconds. Returns once no worker is left.
+    /// Stops every pod, and returns once no worker is left.
+    ///
+    /// The pods are not taken off the network first. That would cost the kernel tens of
+    /// milliseconds, and nothing observes the order in which they stop.
     pub(super) async fn end(&self) {
-        let all: Vec<Arc<PodRuntime>> =
+        let runtimes: Vec<Arc<PodRuntime>> =
             self.lock().values().map(|pod| pod.runtime.clone()).collect();
-        Self::power_off(&all).await;
+        Self::power_off(&runtimes).await;
+
         let workers: Vec<JoinHandle<()>> =
             std::mem::take(&mut *self.lock()).into_values().map(|pod| pod.worker).collect();
         for worker in workers {
@@ -112,6 +122,7 @@ impl Kubelets {
         }
     }
 
+    /// Kills all the pods before it waits for any of them.
     async fn power_off(pods: &[Arc<PodRuntime>]) {
         for pod in pods {
             pod.kill();
@@ -121,24 +132,24 @@ impl Kubelets {
         }
     }
 
-    /// Ends every process without waiting.
+    /// Kills every process without waiting.
     pub(super) fn kill(&self) {
         for pod in self.lock().values() {
             pod.runtime.kill();
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Tracked>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, TrackedPod>> {
         self.pods.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Whether files can be given to other users and groups here.
+/// Whether processes and files can belong to other users and groups on this machine.
 fn has_users() -> bool {
     runtime::facts().run_as_user.is_ok()
 }
 
-/// Where the containers of a cluster log to.
+/// Returns the directory that holds the container logs of a cluster.
 pub(super) fn logs(cluster: &str) -> PathBuf {
     node::run_directory().join("logs").join(cluster)
 }

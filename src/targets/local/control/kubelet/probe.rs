@@ -1,140 +1,163 @@
-//! One look of a probe at a container, with Kubernetes' own meaning of success.
+//! Runs an `exec`, `tcpSocket` or `httpGet` probe once, and judges the result as Kubernetes does.
 
 use super::super::{
     super::runtime::{ExecError, Network, Running},
     json::{list, number, text},
 };
 use serde_json::Value;
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    time::Duration,
+};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
     time::{error::Elapsed, timeout},
 };
 
-/// What a probe found.
+/// The output of a failed `exec` probe is cut off after this many bytes.
+const MAX_OUTPUT_BYTES: usize = 10 * 1024;
+/// Reading of an HTTP response stops after this many bytes.
+const MAX_RESPONSE_BYTES: usize = 64 * 1024;
+/// The number of redirects that the kubelet follows.
+const MAX_REDIRECTS: u32 = 10;
+/// The status code that stands for a chain of redirects that was too long to follow.
+const TOO_MANY_REDIRECTS: u16 = 310;
+
+/// The outcome of one run of a probe.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// It is well.
     Success,
-    /// It is not; what was seen.
+    /// The probe failed, with this output or error.
     Failure(String),
-    /// The look itself did not work; it counts neither way.
+    /// The probe could not be run, for this reason. It counts as neither success nor failure.
     Unknown(String),
 }
 
-/// The numbers of a probe.
+/// The timing and thresholds of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Rhythm {
+    /// `initialDelaySeconds`.
     pub(super) delay: Duration,
     pub(super) period: Duration,
     pub(super) timeout: Duration,
+    /// `successThreshold`.
     pub(super) successes: u32,
+    /// `failureThreshold`.
     pub(super) failures: u32,
 }
 
 impl Rhythm {
-    /// From the probe's fields.
+    /// Reads the fields of a probe. A field that is missing or zero gets its Kubernetes default.
     pub(super) fn of(probe: &Value) -> Self {
-        let field = |name: &str, default: u32| {
-            number(probe, &format!("/{name}"))
-                .and_then(|value| u32::try_from(value).ok())
-                .filter(|value| *value > 0)
-                .unwrap_or(default)
-        };
-        let seconds = |name: &str, default: u32| Duration::from_secs(field(name, default).into());
         Self {
-            delay: seconds("initialDelaySeconds", 0),
-            period: seconds("periodSeconds", 10),
-            timeout: seconds("timeoutSeconds", 1),
-            successes: field("successThreshold", 1),
-            failures: field("failureThreshold", 3),
+            delay: seconds_or(probe, "initialDelaySeconds", 0),
+            period: seconds_or(probe, "periodSeconds", 10),
+            timeout: seconds_or(probe, "timeoutSeconds", 1),
+            successes: positive_or(probe, "successThreshold", 1),
+            failures: positive_or(probe, "failureThreshold", 3),
         }
     }
 }
 
-/// Results in a row.
+fn positive_or(probe: &Value, field: &str, default: u32) -> u32 {
+    number(probe, &format!("/{field}"))
+        .and_then(|value| u32::try_from(value).ok())
+        .filter(|value| *value > 0)
+        .unwrap_or(default)
+}
+
+fn seconds_or(probe: &Value, field: &str, default: u32) -> Duration {
+    Duration::from_secs(positive_or(probe, field, default).into())
+}
+
+/// Counts the consecutive successes or failures of a probe.
 #[derive(Debug, Default)]
 pub(super) struct Row {
-    last: Option<bool>,
+    last_result: Option<bool>,
     length: u32,
 }
 
 impl Row {
-    /// Takes a result; the verdict when its threshold is reached.
-    pub(super) fn add(&mut self, success: bool, rhythm: Rhythm) -> Option<bool> {
-        self.length = if self.last == Some(success) { self.length + 1 } else { 1 };
-        self.last = Some(success);
-        let needed = if success { rhythm.successes } else { rhythm.failures };
-        (self.length >= needed).then_some(success)
+    /// Records a result. Returns the result if its threshold is reached, and `None` until then.
+    pub(super) fn add(&mut self, success: bool, timing: Rhythm) -> Option<bool> {
+        self.length = if self.last_result == Some(success) { self.length + 1 } else { 1 };
+        self.last_result = Some(success);
+
+        let threshold = if success { timing.successes } else { timing.failures };
+        (self.length >= threshold).then_some(success)
     }
 }
 
-/// Looks once.
+/// Runs a probe once against a container.
 pub(super) async fn run_probe(
     probe: &Value,
     container: &Value,
     network: &Network,
-    address: std::net::Ipv4Addr,
+    pod_address: Ipv4Addr,
     running: &Running,
-    limit: Duration,
+    time_limit: Duration,
 ) -> Found {
     if !probe["exec"].is_null() {
-        return exec(probe, running, limit).await;
+        return probe_exec(probe, running, time_limit).await;
     }
-    let (kind, is_http) =
-        if probe["httpGet"].is_null() { ("tcpSocket", false) } else { ("httpGet", true) };
-    let handler = &probe[kind];
-    let Some(port) = port(container, &handler["port"]) else {
+
+    let is_http = !probe["httpGet"].is_null();
+    let handler = if is_http { &probe["httpGet"] } else { &probe["tcpSocket"] };
+    let Some(port) = resolve_port(container, &handler["port"]) else {
         return Found::Unknown(format!("couldn't find port: {}", handler["port"]));
     };
-    let host = Some(text(handler, "/host")).filter(|host| !host.is_empty());
-    let to = match host.map(str::parse) {
-        None => SocketAddr::from((address, port)),
-        Some(Ok(ip)) => SocketAddr::new(ip, port),
-        Some(Err(_)) => {
-            return Found::Failure(format!(
-                "dial tcp: lookup {}: no such host",
-                host.unwrap_or_default()
-            ));
-        }
+
+    let host = text(handler, "/host");
+    let address = if host.is_empty() {
+        SocketAddr::from((pod_address, port))
+    } else if let Ok(ip) = host.parse() {
+        SocketAddr::new(ip, port)
+    } else {
+        return Found::Failure(format!("dial tcp: lookup {host}: no such host"));
     };
-    if is_http { http(handler, network, to, limit).await } else { tcp(network, to, limit).await }
+
+    if is_http {
+        probe_http(handler, network, address, time_limit).await
+    } else {
+        probe_tcp(network, address, time_limit).await
+    }
 }
 
-fn port(container: &Value, port: &Value) -> Option<u16> {
+/// Returns the number of a port that is given as a number or as the name of a container port.
+fn resolve_port(container: &Value, port: &Value) -> Option<u16> {
     match port {
         Value::Number(number) => u16::try_from(number.as_u64()?).ok(),
-        Value::String(name) => {
-            let named = list(container, "/ports").iter().find(|port| text(port, "/name") == name);
-            named
-                .and_then(|port| number(port, "/containerPort"))
-                .and_then(|port| u16::try_from(port).ok())
-                .or_else(|| name.parse().ok())
-        }
+        Value::String(name) => named_port(container, name).or_else(|| name.parse().ok()),
         _ => None,
     }
 }
 
-async fn exec(probe: &Value, running: &Running, limit: Duration) -> Found {
+fn named_port(container: &Value, name: &str) -> Option<u16> {
+    let port = list(container, "/ports").iter().find(|port| text(port, "/name") == name)?;
+    u16::try_from(number(port, "/containerPort")?).ok()
+}
+
+async fn probe_exec(probe: &Value, running: &Running, time_limit: Duration) -> Found {
     let command: Vec<String> = list(probe, "/exec/command")
         .iter()
         .map(|word| word.as_str().unwrap_or_default().to_owned())
         .collect();
-    match running.exec(&command, &[], &[], Some(limit)).await {
+
+    match running.exec(&command, &[], &[], Some(time_limit)).await {
         Ok(output) if output.code == 0 => Found::Success,
         Ok(output) => {
-            let printed = [output.stdout, output.stderr].concat();
-            Found::Failure(
-                String::from_utf8_lossy(&printed[..printed.len().min(10 << 10)]).into_owned(),
-            )
+            let mut printed = [output.stdout, output.stderr].concat();
+            printed.truncate(MAX_OUTPUT_BYTES);
+            Found::Failure(String::from_utf8_lossy(&printed).into_owned())
         }
         Err(ExecError::TimedOut { .. }) => Found::Failure(format!(
             "command timed out: {:?} timed out after {}s",
             command.join(" "),
-            limit.as_secs()
+            time_limit.as_secs()
         )),
-        // The engine could not start it: Kubernetes takes that for no answer at all.
+        // Kubernetes does not count a command that the container runtime could not start.
         Err(error) => Found::Unknown(format!(
             "failed to exec in container: failed to start exec: OCI runtime exec failed: exec \
              failed: {error}"
@@ -142,52 +165,31 @@ async fn exec(probe: &Value, running: &Running, limit: Duration) -> Found {
     }
 }
 
-async fn tcp(network: &Network, to: SocketAddr, limit: Duration) -> Found {
-    match timeout(limit, network.dial(to)).await {
+async fn probe_tcp(network: &Network, address: SocketAddr, time_limit: Duration) -> Found {
+    match timeout(time_limit, network.dial(address)).await {
         Ok(Ok(_)) => Found::Success,
-        Ok(Err(error)) => Found::Failure(format!("dial tcp {to}: connect: {error}")),
-        Err(_) => Found::Failure(format!("dial tcp {to}: i/o timeout")),
+        Ok(Err(error)) => Found::Failure(format!("dial tcp {address}: connect: {error}")),
+        Err(_) => Found::Failure(format!("dial tcp {address}: i/o timeout")),
     }
 }
 
-async fn http(handler: &Value, network: &Network, to: SocketAddr, limit: Duration) -> Found {
+async fn probe_http(
+    handler: &Value,
+    network: &Network,
+    address: SocketAddr,
+    time_limit: Duration,
+) -> Found {
     let path = match text(handler, "/path") {
         "" => "/".to_owned(),
         path if path.starts_with('/') => path.to_owned(),
         path => format!("/{path}"),
     };
-    let mut headers: Vec<(String, String)> = list(handler, "/httpHeaders")
-        .iter()
-        .map(|header| (text(header, "/name").to_owned(), text(header, "/value").to_owned()))
-        .collect();
-    for (name, value) in [
-        ("Host", to.to_string()),
-        ("User-Agent", "kube-probe/1.34".to_owned()),
-        ("Accept", "*/*".to_owned()),
-    ] {
-        if !headers.iter().any(|(other, _)| other.eq_ignore_ascii_case(name)) {
-            headers.push((name.to_owned(), value));
-        }
-    }
-    let mut path = path;
-    let ask = async {
-        // As many redirections as the kubelet follows.
-        for _ in 0..10 {
-            let (code, location, body) = get(network.dial(to).await?, &path, &headers).await?;
-            match location {
-                Some(location) if (300..400).contains(&code) => match location.strip_prefix('/') {
-                    Some(below) => path = format!("/{below}"),
-                    None => return std::io::Result::Ok((code, body)),
-                },
-                _ => return Ok((code, body)),
-            }
-        }
-        std::io::Result::Ok((310, "stopped after 10 redirects".to_owned()))
-    };
-    let url = format!("http://{to}{}", text(handler, "/path"));
-    match timeout(limit, ask).await {
-        Ok(Ok((code, _))) if (200..400).contains(&code) => Found::Success,
-        Ok(Ok((code, _))) => Found::Failure(format!("HTTP probe failed with statuscode: {code}")),
+    let headers = request_headers(handler, address);
+    let url = format!("http://{address}{}", text(handler, "/path"));
+
+    match timeout(time_limit, final_status_code(network, address, path, &headers)).await {
+        Ok(Ok(code)) if (200..400).contains(&code) => Found::Success,
+        Ok(Ok(code)) => Found::Failure(format!("HTTP probe failed with statuscode: {code}")),
         Ok(Err(error)) => Found::Failure(format!("Get {url:?}: {error}")),
         Err(Elapsed { .. }) => Found::Failure(format!(
             "Get {url:?}: context deadline exceeded (Client.Timeout exceeded while awaiting \
@@ -196,41 +198,99 @@ async fn http(handler: &Value, network: &Network, to: SocketAddr, limit: Duratio
     }
 }
 
-async fn get(
+/// Returns the probe's `httpHeaders`, followed by the kubelet's defaults that they do not override.
+fn request_headers(handler: &Value, address: SocketAddr) -> Vec<(String, String)> {
+    let mut headers: Vec<(String, String)> = list(handler, "/httpHeaders")
+        .iter()
+        .map(|header| (text(header, "/name").to_owned(), text(header, "/value").to_owned()))
+        .collect();
+
+    let defaults = [
+        ("Host", address.to_string()),
+        ("User-Agent", "kube-probe/1.34".to_owned()),
+        ("Accept", "*/*".to_owned()),
+    ];
+    for (name, value) in defaults {
+        if !headers.iter().any(|(other, _)| other.eq_ignore_ascii_case(name)) {
+            headers.push((name.to_owned(), value));
+        }
+    }
+    headers
+}
+
+/// Requests `path`, follows redirects to absolute paths, and returns the last status code.
+async fn final_status_code(
+    network: &Network,
+    address: SocketAddr,
+    mut path: String,
+    headers: &[(String, String)],
+) -> io::Result<u16> {
+    for _ in 0..MAX_REDIRECTS {
+        let stream = network.dial(address).await?;
+        let response = http_get(stream, &path, headers).await?;
+
+        let is_redirect = (300..400).contains(&response.code);
+        match response.location {
+            Some(location) if is_redirect && location.starts_with('/') => path = location,
+            _ => return Ok(response.code),
+        }
+    }
+    Ok(TOO_MANY_REDIRECTS)
+}
+
+/// The status code and the `Location` header of an HTTP response.
+struct ProbeResponse {
+    code: u16,
+    location: Option<String>,
+}
+
+async fn http_get(
     mut stream: TcpStream,
     path: &str,
     headers: &[(String, String)],
-) -> std::io::Result<(u16, Option<String>, String)> {
+) -> io::Result<ProbeResponse> {
     let mut request = format!("GET {path} HTTP/1.1\r\n");
     for (name, value) in headers {
         request.push_str(&format!("{name}: {value}\r\n"));
     }
     request.push_str("Connection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).await?;
-    let mut answer = Vec::new();
-    // The head is enough; the body of a health check says nothing that counts.
-    while !answer.windows(4).any(|end| end == b"\r\n\r\n") && answer.len() < 64 << 10 {
-        if stream.read_buf(&mut answer).await? == 0 {
+
+    // The headers are enough, because the body does not affect the result of a probe.
+    let mut response = Vec::new();
+    while !has_complete_headers(&response) && response.len() < MAX_RESPONSE_BYTES {
+        if stream.read_buf(&mut response).await? == 0 {
             break;
         }
     }
-    let text = String::from_utf8_lossy(&answer).into_owned();
-    let malformed = || {
-        std::io::Error::other(format!(
-            "malformed HTTP response {:?}",
-            text.lines().next().unwrap_or_default()
-        ))
+
+    parse_response(&String::from_utf8_lossy(&response))
+}
+
+fn has_complete_headers(response: &[u8]) -> bool {
+    response.windows(4).any(|window| window == b"\r\n\r\n")
+}
+
+fn parse_response(response: &str) -> io::Result<ProbeResponse> {
+    let status_line = response.lines().next().unwrap_or_default();
+    let Some(code) = parse_status_code(status_line) else {
+        return Err(io::Error::other(format!("malformed HTTP response {status_line:?}")));
     };
-    let line =
-        text.lines().next().filter(|line| line.starts_with("HTTP/")).ok_or_else(malformed)?;
-    let code =
-        line.split_whitespace().nth(1).and_then(|code| code.parse().ok()).ok_or_else(malformed)?;
-    let location = text.lines().find_map(|line| {
-        line.split_once(':')
-            .filter(|(name, _)| name.eq_ignore_ascii_case("location"))
-            .map(|(_, value)| value.trim().to_owned())
-    });
-    Ok((code, location, text))
+
+    let location = response
+        .lines()
+        .filter_map(|line| line.split_once(':'))
+        .find(|(name, _)| name.eq_ignore_ascii_case("location"))
+        .map(|(_, value)| value.trim().to_owned());
+    Ok(ProbeResponse { code, location })
+}
+
+/// Reads the code from a line such as `HTTP/1.1 200 OK`.
+fn parse_status_code(status_line: &str) -> Option<u16> {
+    if !status_line.starts_with("HTTP/") {
+        return None;
+    }
+    status_line.split_whitespace().nth(1)?.parse().ok()
 }
 
 #[cfg(test)]
@@ -256,7 +316,7 @@ mod tests {
     #[case(json!("none"), None)]
     fn a_port_may_be_named(#[case] given: Value, #[case] expected: Option<u16>) {
         assert_eq!(
-            port(&json!({ "ports": [{ "name": "redis", "containerPort": 6380 }] }), &given),
+            resolve_port(&json!({ "ports": [{ "name": "redis", "containerPort": 6380 }] }), &given),
             expected
         );
     }

@@ -1,64 +1,90 @@
-//! Who a container's process is, from the pod's and its own security context and the image's user.
+//! Determines the user, groups and capabilities of a container's process from the security contexts
+//! of the container and its pod, and from the image.
 
 use super::super::json::{list, number, strings, text};
 use serde_json::Value;
 
-/// Uid, gid and further groups.
+/// The UID, the GID and the supplementary groups, in the form that the container runtime takes.
 pub(super) type User = (u32, u32, Vec<u32>);
 
-/// What an image says of users.
+/// The user settings of an image.
 pub(super) struct OfImage<'a> {
-    /// Its own user and group.
+    /// The default UID and GID.
     pub(super) user: (u32, u32),
-    /// What its user is called, where it has no number: then nobody knows whether it is root.
+    /// The default user's name, if the image gives a name instead of a number. The kubelet cannot
+    /// verify that such a user is not root.
     pub(super) name: Option<&'a str>,
-    /// The group that its own list has for a user.
+    /// Looks up the primary group of a UID in the image's `/etc/passwd`.
     pub(super) group_of: &'a dyn Fn(u32) -> Option<u32>,
 }
 
-/// The user of a container; the error is the kubelet's refusal to make it.
+/// Returns the user that a container runs as. The error is the kubelet's reason not to create the
+/// container.
 pub(super) fn user(pod: &Value, container: &Value, image: &OfImage<'_>) -> Result<User, String> {
-    let id = |name: &str| {
-        let field = format!("/securityContext/{name}");
-        let found = number(container, &field).or_else(|| number(&pod["spec"], &field));
-        found.and_then(|id| u32::try_from(id).ok())
-    };
-    let asked = id("runAsUser");
-    let non_root = container["securityContext"]
-        .get("runAsNonRoot")
-        .or(pod["spec"]["securityContext"].get("runAsNonRoot"))
-        == Some(&Value::Bool(true));
-    let who = || {
-        let pod = format!(
-            "{}_{}({})",
-            text(pod, "/metadata/name"),
-            text(pod, "/metadata/namespace"),
-            text(pod, "/metadata/uid")
-        );
-        format!("(pod: {pod:?}, container: {})", text(container, "/name"))
-    };
-    match asked {
-        Some(0) if non_root => {
-            return Err(format!("container's runAsUser breaks non-root policy {}", who()));
-        }
-        None if let Some(name) = image.name.filter(|_| non_root) => {
-            return Err(format!(
-                "container has runAsNonRoot and image has non-numeric user ({name}), cannot \
-                 verify user is non-root {}",
-                who()
-            ));
-        }
-        None if non_root && image.user.0 == 0 => {
-            return Err(format!("container has runAsNonRoot and image will run as root {}", who()));
-        }
-        _ => {}
+    let run_as_user = configured_id(pod, container, "runAsUser");
+    if must_run_as_non_root(pod, container) {
+        verify_non_root(pod, container, run_as_user, image)?;
     }
-    let uid = asked.unwrap_or(image.user.0);
-    let group = id("runAsGroup").unwrap_or_else(|| match asked {
-        None => image.user.1,
-        // As container engines: the group that the image's own list has for the user.
-        Some(uid) => (image.group_of)(uid).unwrap_or(0),
-    });
+
+    let (image_uid, image_gid) = image.user;
+    let uid = run_as_user.unwrap_or(image_uid);
+    let gid = match (configured_id(pod, container, "runAsGroup"), run_as_user) {
+        (Some(run_as_group), _) => run_as_group,
+        // Container runtimes use the group that the image lists for the user.
+        (None, Some(uid)) => (image.group_of)(uid).unwrap_or(0),
+        (None, None) => image_gid,
+    };
+    Ok((uid, gid, supplementary_groups(pod)))
+}
+
+/// Reads an ID from the security context of the container, or else from that of the pod.
+fn configured_id(pod: &Value, container: &Value, field: &str) -> Option<u32> {
+    let pointer = format!("/securityContext/{field}");
+    let id = number(container, &pointer).or_else(|| number(&pod["spec"], &pointer))?;
+    u32::try_from(id).ok()
+}
+
+fn must_run_as_non_root(pod: &Value, container: &Value) -> bool {
+    let container_setting = container["securityContext"].get("runAsNonRoot");
+    let pod_setting = pod["spec"]["securityContext"].get("runAsNonRoot");
+    container_setting.or(pod_setting) == Some(&Value::Bool(true))
+}
+
+/// Fails with the kubelet's message if the container would, or might, run as root.
+fn verify_non_root(
+    pod: &Value,
+    container: &Value,
+    run_as_user: Option<u32>,
+    image: &OfImage<'_>,
+) -> Result<(), String> {
+    let subject = describe_container(pod, container);
+    let (image_uid, _) = image.user;
+    match (run_as_user, image.name) {
+        (Some(0), _) => Err(format!("container's runAsUser breaks non-root policy {subject}")),
+        (None, Some(name)) => Err(format!(
+            "container has runAsNonRoot and image has non-numeric user ({name}), cannot verify \
+             user is non-root {subject}"
+        )),
+        (None, None) if image_uid == 0 => {
+            Err(format!("container has runAsNonRoot and image will run as root {subject}"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Names a container and its pod as the kubelet does in messages.
+fn describe_container(pod: &Value, container: &Value) -> String {
+    let pod_name = format!(
+        "{}_{}({})",
+        text(pod, "/metadata/name"),
+        text(pod, "/metadata/namespace"),
+        text(pod, "/metadata/uid")
+    );
+    format!("(pod: {pod_name:?}, container: {})", text(container, "/name"))
+}
+
+/// Returns the pod's `supplementalGroups` and its `fsGroup`, sorted and without duplicates.
+fn supplementary_groups(pod: &Value) -> Vec<u32> {
     let mut groups: Vec<u32> = list(&pod["spec"], "/securityContext/supplementalGroups")
         .iter()
         .filter_map(|group| u32::try_from(group.as_i64()?).ok())
@@ -66,28 +92,33 @@ pub(super) fn user(pod: &Value, container: &Value, image: &OfImage<'_>) -> Resul
     groups.extend(fs_group(pod));
     groups.sort_unstable();
     groups.dedup();
-    Ok((uid, group, groups))
+    groups
 }
 
-/// `fsGroup`.
 pub(super) fn fs_group(pod: &Value) -> Option<u32> {
     number(pod, "/spec/securityContext/fsGroup").and_then(|group| u32::try_from(group).ok())
 }
 
-/// Capabilities dropped and added.
+/// Returns the dropped and the added capabilities, in the form that the container runtime takes.
 pub(super) fn capabilities(container: &Value) -> (Vec<String>, Vec<String>) {
-    let capabilities = "/securityContext/capabilities";
-    (
-        strings(container, &format!("{capabilities}/drop")),
-        strings(container, &format!("{capabilities}/add")),
-    )
+    let pointer = "/securityContext/capabilities";
+    let dropped = strings(container, &format!("{pointer}/drop"));
+    let added = strings(container, &format!("{pointer}/add"));
+    (dropped, added)
 }
 
+/// Looks up the primary group of a UID in the text of an `/etc/passwd` file.
 pub(super) fn group_of(passwd: &str, uid: u32) -> Option<u32> {
-    passwd.lines().find_map(|line| {
+    for line in passwd.lines() {
         let fields: Vec<&str> = line.split(':').collect();
-        (fields.get(2)?.parse() == Ok(uid)).then(|| fields.get(3)?.parse().ok()).flatten()
-    })
+        if let [_name, _password, listed_uid, listed_gid, ..] = fields.as_slice()
+            && listed_uid.parse::<u32>() == Ok(uid)
+            && let Ok(gid) = listed_gid.parse()
+        {
+            return Some(gid);
+        }
+    }
+    None
 }
 
 #[cfg(test)]

@@ -1,14 +1,17 @@
-//! From a container's manifest to the specification of its process.
+//! Translates a container's manifest into the specification from which the runtime starts its
+//! process: user, command, environment, mounts and root file system.
+//!
+//! An image is either unpacked from a registry, or a stand-in made of this machine's programs.
 
 use super::{
     super::{
-        super::runtime::{self, ContainerSpec, Root},
+        super::runtime::{ContainerSpec, Mount, Root},
         addresses,
         json::{key_of, list, strings, text},
         store::Store,
     },
     environment::{self, Environment},
-    security::{self, OfImage},
+    security::{self, OfImage, User},
     volumes::{self, Volume},
 };
 use crate::{
@@ -21,8 +24,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The specification of a container; `pod` is as it is now, its address included. The error is the
-/// kubelet's `CreateContainerConfigError`.
+const MAX_HOSTNAME_LENGTH: usize = 63;
+/// The file from which scripts read their namespace. There is no token beside it, because pods
+/// cannot reach an API server.
+const NAMESPACE_FILE: &str = "/var/run/secrets/kubernetes.io/serviceaccount/namespace";
+
+/// Builds the specification of a container. `pod` is the current object, including its address.
+/// The error is the message of the kubelet's `CreateContainerConfigError`.
 pub(super) fn specification(
     store: &Store,
     cluster: &str,
@@ -32,197 +40,276 @@ pub(super) fn specification(
     volumes: &BTreeMap<String, Volume>,
     log: PathBuf,
 ) -> Result<ContainerSpec, String> {
-    let unpacked = image.unpacked.as_ref();
-    let passwd = image
-        .files
-        .get(Path::new("/etc/passwd"))
-        .map(|(content, ..)| String::from_utf8_lossy(content).into_owned());
-    let group_of = |uid: u32| match unpacked {
-        Some(unpacked) => unpacked.account(&uid.to_string()).ok().map(|account| account.gid),
-        None => security::group_of(passwd.as_deref()?, uid),
-    };
-    let named =
-        unpacked.map(|unpacked| unpacked.config().user.split(':').next().unwrap_or_default());
-    let named = named.filter(|name| !name.is_empty() && name.parse::<u32>().is_err());
-    let mut user = security::user(
-        pod,
-        container,
-        &OfImage { user: image.user, name: named, group_of: &group_of },
-    )?;
-    if let Some(Ok(account)) = unpacked.map(|unpacked| unpacked.account(&user.0.to_string())) {
-        // As containerd: the groups that the image has for the user come with it.
-        user.2.extend(account.groups);
-    }
-    let single = runtime::facts().run_as_user.is_err();
-    if single {
-        user = (0, 0, Vec::new());
-    }
-    // Only what the manifests give is filled in: `$(HOSTNAME)` and the image's own variables stay
-    // as they are written.
-    let given = environment::of(store, pod, container)?;
-    let hostname = hostname(pod);
-    let guard = Guard::default();
-    let words = |field: &str| -> Result<Vec<String>, String> {
-        let list = list(container, &format!("/{field}")).iter().filter_map(Value::as_str);
-        list.map(|word| {
-            expand_within(&guard, word, &|name| given.get(name))
-                .map_err(|refused| format!("`{field}` {refused}"))
-        })
-        .collect()
-    };
-    let (command, arguments) = (words("command")?, words("args")?);
-    let command = match (command.is_empty(), arguments.is_empty()) {
-        (true, true) => [image.entrypoint.clone(), image.command.clone()].concat(),
-        (true, false) => [image.entrypoint.clone(), arguments].concat(),
-        (false, _) => [command, arguments].concat(),
-    };
-    if command.is_empty() {
-        return Err("no command specified".into());
-    }
-    let mut mounts = volumes::mounts(container, volumes, &|name| given.get(name))?;
-    volumes::bound::mount_copies(store, cluster, pod, container, (user.0, user.1), &mut mounts)
+    let user = effective_user(pod, container, image)?;
+
+    // Only these variables are expanded. `$(HOSTNAME)` and the image's own variables stay as they
+    // are written.
+    let variables = environment::of(store, pod, container)?;
+    let command = command_line(container, image, &variables)?;
+
+    let mut mounts = volumes::mounts(container, volumes, &|name| variables.get(name))?;
+    let (uid, gid, _) = user;
+    volumes::bound::mount_copies(store, cluster, pod, container, (uid, gid), &mut mounts)
         .map_err(|error| format!("failed to copy a bound path: {error}"))?;
     volumes::nested::make_mount_points(pod, &mounts)
         .map_err(|error| format!("failed to make a mount point in a volume: {error}"))?;
-    let context = &container["securityContext"];
-    let reference = ImageRef::parse(text(container, "/image"));
-    let volumes = unpacked.map_or_else(
-        || image.volumes_of_stand_in(&reference),
-        |unpacked| unpacked.config().volumes.clone(),
-    );
-    let mut root = Root {
-        lower: unpacked.map(|unpacked| unpacked.tree().to_owned()),
-        volumes: volumes
-            .into_iter()
-            .filter(|volume| !mounts.iter().any(|mount| mount.target == *volume))
-            .collect(),
-        programs: image.programs.clone(),
-        files: image.files.clone(),
-        directories: image.directories.clone(),
-        read_only: context["readOnlyRootFilesystem"] == true,
-        kept: None,
-    };
-    for (path, content) in
-        network_files(pod, &hostname).into_iter().chain(namespace_file(store, pod))
-    {
-        root.files.insert(PathBuf::from(path), (content.into_bytes(), 0o644, 0, 0));
-    }
+
     let directory = match text(container, "/workingDir") {
         "" => image.directory.clone(),
         directory => PathBuf::from(directory),
     };
-    let mounted = mounts.iter().any(|mount| directory.starts_with(&mount.target));
-    if directory != Path::new("/") && !mounted && unpacked.is_none() {
-        // As container engines: a working directory that is missing is made.
-        root.directories.entry(directory.clone()).or_insert((0o755, 0, 0));
-    }
-    if single {
-        for owner in root.directories.values_mut() {
-            (owner.1, owner.2) = (0, 0);
-        }
-    }
-    // What is mounted hides what the image has there.
-    root.directories.retain(|path, _| !mounts.iter().any(|mount| mount.target == *path));
-    let memory =
-        Quantity::of_limit(&container["resources"]["limits"]["memory"]).map(Quantity::units);
-    let mut environment = Environment::default();
-    let own = std::iter::once(("HOSTNAME".to_owned(), hostname.clone()));
-    own.chain(image.environment.iter().cloned())
-        .chain(given.into_pairs())
-        .for_each(|(name, value)| environment.set(name, value));
+    let mut root = root_from_image(container, image, &mounts);
+    add_kubelet_files(&mut root, store, pod);
+    adjust_directories(&mut root, image, &directory, &mounts);
+
+    let memory_limit = Quantity::of_limit(&container["resources"]["limits"]["memory"]);
     Ok(ContainerSpec {
         name: format!("{}-{}", text(pod, "/metadata/name"), text(container, "/name")),
         command,
-        environment: environment.into_pairs(),
+        environment: process_environment(pod, image, variables).into_pairs(),
         directory,
         user,
         capabilities: security::capabilities(container),
-        no_new_privileges: context["allowPrivilegeEscalation"] == false,
+        no_new_privileges: container["securityContext"]["allowPrivilegeEscalation"] == false,
         root,
         mounts,
-        memory,
+        memory: memory_limit.map(Quantity::units),
         log,
     })
 }
 
-/// The pod's host name.
+/// Returns the user of the container's process. It is root if this machine has no other users to
+/// give.
+fn effective_user(pod: &Value, container: &Value, image: &Image) -> Result<User, String> {
+    let group_of = |uid: u32| primary_group(image, uid);
+    let image_users =
+        OfImage { user: image.user, name: non_numeric_user(image), group_of: &group_of };
+    let (uid, gid, mut groups) = security::user(pod, container, &image_users)?;
+
+    // As in containerd, the user also gets the groups that the image lists for it.
+    if let Some(unpacked) = &image.unpacked
+        && let Ok(account) = unpacked.account(&uid.to_string())
+    {
+        groups.extend(account.groups);
+    }
+
+    if super::has_users() { Ok((uid, gid, groups)) } else { Ok((0, 0, Vec::new())) }
+}
+
+/// Looks up the primary group of a UID in the image's `/etc/passwd`.
+fn primary_group(image: &Image, uid: u32) -> Option<u32> {
+    if let Some(unpacked) = &image.unpacked {
+        return unpacked.account(&uid.to_string()).ok().map(|account| account.gid);
+    }
+    let (passwd, ..) = image.files.get(Path::new("/etc/passwd"))?;
+    security::group_of(&String::from_utf8_lossy(passwd), uid)
+}
+
+/// Returns the `USER` of an unpacked image if it is a name, not a number.
+fn non_numeric_user(image: &Image) -> Option<&str> {
+    let unpacked = image.unpacked.as_ref()?;
+    let name = unpacked.config().user.split(':').next().unwrap_or_default();
+    let is_name = !name.is_empty() && name.parse::<u32>().is_err();
+    is_name.then_some(name)
+}
+
+/// Combines the container's `command` and `args` with the image's `ENTRYPOINT` and `CMD`.
+fn command_line(
+    container: &Value,
+    image: &Image,
+    variables: &Environment,
+) -> Result<Vec<String>, String> {
+    let guard = Guard::default();
+    let command = expand_words(&guard, container, "command", variables)?;
+    let arguments = expand_words(&guard, container, "args", variables)?;
+
+    let words = if !command.is_empty() {
+        [command, arguments].concat()
+    } else if !arguments.is_empty() {
+        [image.entrypoint.clone(), arguments].concat()
+    } else {
+        [image.entrypoint.clone(), image.command.clone()].concat()
+    };
+    if words.is_empty() {
+        return Err("no command specified".into());
+    }
+    Ok(words)
+}
+
+/// Returns the container's `command` or `args` with each `$(VARIABLE)` expanded.
+fn expand_words(
+    guard: &Guard,
+    container: &Value,
+    field: &str,
+    variables: &Environment,
+) -> Result<Vec<String>, String> {
+    let mut words = Vec::new();
+    for word in strings(container, &format!("/{field}")) {
+        let expanded = expand_within(guard, &word, &|name| variables.get(name))
+            .map_err(|refused| format!("`{field}` {refused}"))?;
+        words.push(expanded);
+    }
+    Ok(words)
+}
+
+/// Merges `HOSTNAME`, the image's variables and the cluster's variables. Later ones win.
+fn process_environment(pod: &Value, image: &Image, variables: Environment) -> Environment {
+    let mut merged = Environment::default();
+    merged.set("HOSTNAME", hostname(pod));
+    for (name, value) in &image.environment {
+        merged.set(name, value);
+    }
+    for (name, value) in variables.into_pairs() {
+        merged.set(name, value);
+    }
+    merged
+}
+
+fn root_from_image(container: &Value, image: &Image, mounts: &[Mount]) -> Root {
+    let mut image_volumes = match &image.unpacked {
+        Some(unpacked) => unpacked.config().volumes.clone(),
+        None => image.volumes_of_stand_in(&ImageRef::parse(text(container, "/image"))),
+    };
+    image_volumes.retain(|path| !is_mount_target(mounts, path));
+
+    Root {
+        lower: image.unpacked.as_ref().map(|unpacked| unpacked.tree().to_owned()),
+        volumes: image_volumes,
+        programs: image.programs.clone(),
+        files: image.files.clone(),
+        directories: image.directories.clone(),
+        read_only: container["securityContext"]["readOnlyRootFilesystem"] == true,
+        kept: None,
+    }
+}
+
+fn is_mount_target(mounts: &[Mount], path: &Path) -> bool {
+    mounts.iter().any(|mount| mount.target == path)
+}
+
+/// Adds the files that the kubelet provides: those for name resolution, and the namespace file.
+fn add_kubelet_files(root: &mut Root, store: &Store, pod: &Value) {
+    let mut files = Vec::from(network_files(pod, &hostname(pod)));
+    if mounts_service_account(store, pod) {
+        files.push((NAMESPACE_FILE, text(pod, "/metadata/namespace").to_owned()));
+    }
+
+    for (path, content) in files {
+        root.files.insert(PathBuf::from(path), (content.into_bytes(), 0o644, 0, 0));
+    }
+}
+
+/// Fits the image's directories to the working directory, this machine's users and the mounts.
+fn adjust_directories(root: &mut Root, image: &Image, working_directory: &Path, mounts: &[Mount]) {
+    // Container runtimes create a working directory that is missing.
+    let is_in_volume = mounts.iter().any(|mount| working_directory.starts_with(&mount.target));
+    if working_directory != Path::new("/") && !is_in_volume && image.unpacked.is_none() {
+        root.directories.entry(working_directory.to_owned()).or_insert((0o755, 0, 0));
+    }
+
+    if !super::has_users() {
+        for (_mode, uid, gid) in root.directories.values_mut() {
+            *uid = 0;
+            *gid = 0;
+        }
+    }
+
+    // A mount hides the image's directory at the same path.
+    root.directories.retain(|path, _| !is_mount_target(mounts, path));
+}
+
+/// Returns `spec.hostname`, or else the pod's name, shortened to a valid host name.
 pub(super) fn hostname(pod: &Value) -> String {
-    let own = text(pod, "/spec/hostname");
-    let name = if own.is_empty() { text(pod, "/metadata/name") } else { own };
-    name.chars().take(63).collect::<String>().trim_end_matches(['-', '.']).to_owned()
+    let name = match text(pod, "/spec/hostname") {
+        "" => text(pod, "/metadata/name"),
+        configured => configured,
+    };
+    let shortened: String = name.chars().take(MAX_HOSTNAME_LENGTH).collect();
+    shortened.trim_end_matches(['-', '.']).to_owned()
 }
 
-/// The file of the service account from which scripts read their namespace. There is no token
-/// beside it, since pods reach no API server.
-fn namespace_file(store: &Store, pod: &Value) -> Option<(&'static str, String)> {
+/// Reads `automountServiceAccountToken` from the pod, or else from its ServiceAccount.
+fn mounts_service_account(store: &Store, pod: &Value) -> bool {
     let namespace = text(pod, "/metadata/namespace");
-    let account =
-        store.get(&key_of("ServiceAccount", namespace, text(pod, "/spec/serviceAccountName")));
-    let wanted = pod["spec"]["automountServiceAccountToken"]
-        .as_bool()
-        .or_else(|| account?["automountServiceAccountToken"].as_bool());
-    wanted
-        .unwrap_or(true)
-        .then(|| ("/var/run/secrets/kubernetes.io/serviceaccount/namespace", namespace.to_owned()))
+    let account_name = text(pod, "/spec/serviceAccountName");
+    let account = store.get(&key_of("ServiceAccount", namespace, account_name));
+
+    let pod_setting = pod["spec"]["automountServiceAccountToken"].as_bool();
+    let account_setting =
+        account.and_then(|account| account["automountServiceAccountToken"].as_bool());
+    pod_setting.or(account_setting).unwrap_or(true)
 }
 
+/// Returns the path and content of each file that configures name resolution.
 fn network_files(pod: &Value, hostname: &str) -> [(&'static str, String); 3] {
+    [
+        ("/etc/hosts", hosts_file(pod, hostname)),
+        ("/etc/hostname", format!("{hostname}\n")),
+        ("/etc/resolv.conf", resolv_conf(pod)),
+    ]
+}
+
+fn hosts_file(pod: &Value, hostname: &str) -> String {
     let namespace = text(pod, "/metadata/namespace");
     let subdomain = text(pod, "/spec/subdomain");
-    let own = if subdomain.is_empty() {
+    let pod_names = if subdomain.is_empty() {
         hostname.to_owned()
     } else {
         format!("{hostname}.{subdomain}.{namespace}.svc.cluster.local\t{hostname}")
     };
+
     let mut hosts = format!(
         "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost \
-         ip6-loopback\n{}\t{own}\n",
+         ip6-loopback\n{}\t{pod_names}\n",
         text(pod, "/status/podIP")
     );
     for alias in list(pod, "/spec/hostAliases") {
-        hosts.push_str(&format!(
-            "{}\t{}\n",
-            text(alias, "/ip"),
-            strings(alias, "/hostnames").join("\t")
-        ));
+        let address = text(alias, "/ip");
+        let names = strings(alias, "/hostnames").join("\t");
+        hosts.push_str(&format!("{address}\t{names}\n"));
     }
-    [
-        ("/etc/hosts", hosts),
-        ("/etc/hostname", format!("{hostname}\n")),
-        ("/etc/resolv.conf", resolver(pod)),
-    ]
+    hosts
 }
 
-/// `dnsPolicy` and `dnsConfig` as the resolver's file.
-fn resolver(pod: &Value) -> String {
-    let namespace = text(pod, "/metadata/namespace");
-    let (mut servers, mut search, mut options) = match text(pod, "/spec/dnsPolicy") {
-        "None" => (Vec::new(), Vec::new(), Vec::new()),
-        // The node's own resolver; no node here has one.
-        "Default" => (vec!["127.0.0.1".to_owned()], Vec::new(), Vec::new()),
-        _ => (
-            vec![addresses::DNS.to_string()],
-            vec![
-                format!("{namespace}.svc.cluster.local"),
-                "svc.cluster.local".to_owned(),
-                "cluster.local".to_owned(),
-            ],
-            vec!["ndots:5".to_owned()],
-        ),
-    };
+/// Renders `/etc/resolv.conf` from the pod's `dnsPolicy` and `dnsConfig`.
+fn resolv_conf(pod: &Value) -> String {
+    let mut servers: Vec<String> = Vec::new();
+    let mut search: Vec<String> = Vec::new();
+    let mut options: Vec<String> = Vec::new();
+    match text(pod, "/spec/dnsPolicy") {
+        "None" => {}
+        // This policy uses the node's own resolver, and no node here has one.
+        "Default" => servers.push("127.0.0.1".to_owned()),
+        _ => {
+            let namespace = text(pod, "/metadata/namespace");
+            servers.push(addresses::DNS.to_string());
+            search.push(format!("{namespace}.svc.cluster.local"));
+            search.push("svc.cluster.local".to_owned());
+            search.push("cluster.local".to_owned());
+            options.push("ndots:5".to_owned());
+        }
+    }
+
     let config = &pod["spec"]["dnsConfig"];
     servers.extend(strings(config, "/nameservers"));
     search.extend(strings(config, "/searches"));
     for option in list(config, "/options") {
-        let (name, value) = (text(option, "/name"), text(option, "/value"));
-        options.retain(|other: &String| other.split(':').next() != Some(name));
+        let name = text(option, "/name");
+        let value = text(option, "/value");
+        options.retain(|other| other.split(':').next() != Some(name));
         options.push(if value.is_empty() { name.to_owned() } else { format!("{name}:{value}") });
     }
-    let line = |word: &str, values: &[String]| {
-        if values.is_empty() { String::new() } else { format!("{word} {}\n", values.join(" ")) }
-    };
-    let servers: String = servers.iter().map(|server| format!("nameserver {server}\n")).collect();
-    format!("{}{servers}{}", line("search", &search), line("options", &options))
+
+    let search_line = resolv_conf_line("search", &search);
+    let server_lines: String =
+        servers.iter().map(|server| format!("nameserver {server}\n")).collect();
+    let options_line = resolv_conf_line("options", &options);
+    format!("{search_line}{server_lines}{options_line}")
+}
+
+/// Returns the line for a keyword, or an empty string if there are no values.
+fn resolv_conf_line(keyword: &str, values: &[String]) -> String {
+    if values.is_empty() { String::new() } else { format!("{keyword} {}\n", values.join(" ")) }
 }
 
 #[cfg(test)]
@@ -236,7 +323,7 @@ mod tests {
             json!({ "options": [{ "name": "ndots", "value": "1" }], "searches": ["example.org"] });
         let pod = json!({ "metadata": { "namespace": "n" }, "spec": { "dnsConfig": config } });
         assert_eq!(
-            resolver(&pod),
+            resolv_conf(&pod),
             "search n.svc.cluster.local svc.cluster.local cluster.local example.org\nnameserver \
              10.96.0.10\noptions ndots:1\n"
         );

@@ -1,4 +1,4 @@
-//! The status of a pod and its containers as the kubelet reports it.
+//! Holds the status of a pod and its containers, and writes it into the pod as a kubelet does.
 
 use super::super::{
     clock,
@@ -8,23 +8,26 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-/// The state of a container, as the API has it.
+/// The exit code of a container that was running when its node lost power.
+const UNKNOWN_EXIT_CODE: i32 = 255;
+
+/// The state of a container, in the format of the Kubernetes API.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub(super) enum State {
-    /// Not started, or about to be started again.
+    /// The container has not started yet, or waits for its restart.
     Waiting {
         reason: String,
         #[serde(skip_serializing_if = "String::is_empty")]
         message: String,
     },
-    /// Started.
-    Running { started_at: Value },
-    /// Ended.
+    Running {
+        started_at: Value,
+    },
     Terminated(Ended),
 }
 
-/// How a container ended, as the API has it.
+/// The details of a container's exit, in the format of the Kubernetes API.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Ended {
@@ -39,37 +42,38 @@ pub(super) struct Ended {
     pub(super) message: String,
 }
 
-/// One container as it is reported.
+/// The status of one container.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Container {
     pub(super) state: State,
+    /// The previous exit, reported as `lastState`.
     pub(super) last: Option<Ended>,
     pub(super) restarts: u32,
     pub(super) ready: bool,
     pub(super) started: bool,
+    /// The `containerID`. It is empty before the first start.
     pub(super) id: String,
 }
 
 impl Container {
-    /// One that nothing was done for yet.
+    /// Returns the status of a container that has never been started.
     pub(super) fn waiting(reason: &str) -> Self {
         let state = State::Waiting { reason: reason.to_owned(), message: String::new() };
         Self { state, last: None, restarts: 0, ready: false, started: false, id: String::new() }
     }
 
-    /// An init container that counts as done without a start.
+    /// Returns the status of an init container that is skipped and counts as completed.
     pub(super) fn completed() -> Self {
-        let (started_at, finished_at) = (clock::now(), clock::now());
-        let ended = Ended {
+        let termination = Ended {
             code: 0,
             reason: "Completed".to_owned(),
-            started_at,
-            finished_at,
+            started_at: clock::now(),
+            finished_at: clock::now(),
             id: String::new(),
             message: String::new(),
         };
         Self {
-            state: State::Terminated(ended),
+            state: State::Terminated(termination),
             last: None,
             restarts: 0,
             ready: true,
@@ -78,37 +82,62 @@ impl Container {
         }
     }
 
-    /// Takes over what the API says of a container that ran before its node lost power.
+    /// Restores the restart count and the ID from the pod's stored status, if the container ran
+    /// before its node lost power.
     pub(super) fn restore(&mut self, pod: &Value, name: &str) {
-        let statuses = list(pod, "/status/containerStatuses")
+        let stored = list(pod, "/status/containerStatuses")
             .iter()
-            .chain(list(pod, "/status/initContainerStatuses"));
-        let Some(before) = statuses.into_iter().find(|status| {
-            text(status, "/name") == name && !text(status, "/containerID").is_empty()
-        }) else {
-            return;
-        };
-        self.restarts = json::number(before, "/restartCount")
+            .chain(list(pod, "/status/initContainerStatuses"))
+            .filter(|status| text(status, "/name") == name)
+            .find(|status| !text(status, "/containerID").is_empty());
+        let Some(stored) = stored else { return };
+
+        self.restarts = json::number(stored, "/restartCount")
             .and_then(|count| u32::try_from(count).ok())
             .unwrap_or(0);
-        self.id = text(before, "/containerID").to_owned();
-        let (now, reason) = (clock::now(), "Unknown".to_owned());
-        let (started_at, finished_at, id) = (now.clone(), now, self.id.clone());
-        self.last =
-            Some(Ended { code: 255, reason, started_at, finished_at, id, message: String::new() });
+        self.id = text(stored, "/containerID").to_owned();
+
+        let now = clock::now();
+        self.last = Some(Ended {
+            code: UNKNOWN_EXIT_CODE,
+            reason: "Unknown".to_owned(),
+            started_at: now.clone(),
+            finished_at: now,
+            id: self.id.clone(),
+            message: String::new(),
+        });
     }
 
-    /// Takes it over into another state; how it ended before stays known.
+    /// Changes the state. If the container had terminated, that exit becomes its `lastState`.
     pub(super) fn enter(&mut self, state: State) {
-        if let State::Terminated(ended) = std::mem::replace(&mut self.state, state) {
-            self.last = Some(ended);
+        if let State::Terminated(termination) = std::mem::replace(&mut self.state, state) {
+            self.last = Some(termination);
         }
     }
 
-    fn json(&self, spec: &Value) -> Value {
+    /// Whether the container has terminated with exit code 0.
+    pub(super) fn has_succeeded(&self) -> bool {
+        matches!(&self.state, State::Terminated(termination) if termination.code == 0)
+    }
+
+    fn has_failed(&self) -> bool {
+        matches!(&self.state, State::Terminated(termination) if termination.code != 0)
+    }
+
+    fn is_running(&self) -> bool {
+        matches!(self.state, State::Running { .. })
+    }
+
+    fn to_json(&self, spec: &Value) -> Value {
         let mut status = json!({
-            "name": spec["name"], "image": spec["image"], "imageID": "", "ready": self.ready, "restartCount": self.restarts, "started": self.started,
-            "state": self.state, "lastState": {}
+            "name": spec["name"],
+            "image": spec["image"],
+            "imageID": "",
+            "ready": self.ready,
+            "restartCount": self.restarts,
+            "started": self.started,
+            "state": self.state,
+            "lastState": {}
         });
         if !self.id.is_empty() {
             status["containerID"] = self.id.clone().into();
@@ -123,150 +152,230 @@ impl Container {
 /// Everything that goes into a pod's status.
 #[derive(Clone, Default)]
 pub(super) struct Report {
-    /// By name.
+    /// The status of each container, by name.
     pub(super) containers: BTreeMap<String, Container>,
-    /// Containers that nothing stands for in a pod whose others run.
+    /// The containers whose image cannot run here, in a pod whose other containers do run. They
+    /// affect neither the phase nor the readiness of the pod.
     pub(super) left_out: Vec<String>,
-    /// The init containers have done their part once and for all.
+    /// Whether the init containers are done. Once set, this stays set.
     pub(super) initialized: bool,
-    /// The sandbox's address.
+    /// The pod's IP address, once it has a sandbox.
     pub(super) address: Option<String>,
-    /// Set where the pod as a whole failed: reason and message.
-    pub(super) failed: Option<(&'static str, String)>,
+    /// Set if the pod as a whole has failed.
+    pub(super) failed: Option<PodFailure>,
+}
+
+/// The `status.reason` and `status.message` of a pod that the kubelet has failed.
+#[derive(Clone)]
+pub(super) struct PodFailure {
+    pub(super) reason: &'static str,
+    pub(super) message: String,
+}
+
+/// The number of a pod's main containers in each state.
+#[derive(Default)]
+struct ContainerCounts {
+    /// Containers that have never started.
+    waiting: usize,
+    running: usize,
+    /// Containers that have terminated or wait for a restart.
+    stopped: usize,
+    /// The stopped containers that have terminated with exit code 0.
+    succeeded: usize,
 }
 
 impl Report {
     /// Writes the status into the pod.
     pub(super) fn write(&self, pod: &mut Value) {
-        let waiting = Container::waiting("PodInitializing");
-        let statuses = |specs: &[Value]| -> Vec<Value> {
-            specs
-                .iter()
-                .map(|spec| self.containers.get(text(spec, "/name")).unwrap_or(&waiting).json(spec))
-                .collect()
-        };
-        let (mains, inits) =
-            (list(pod, "/spec/containers").to_vec(), list(pod, "/spec/initContainers").to_vec());
-        pod["status"]["containerStatuses"] = statuses(&mains).into();
-        if !inits.is_empty() {
-            pod["status"]["initContainerStatuses"] = statuses(&inits).into();
+        let main_specs = list(pod, "/spec/containers").to_vec();
+        let init_specs = list(pod, "/spec/initContainers").to_vec();
+        let uninitialized = self.uninitialized_containers(&init_specs);
+        let unready = self.unready_containers(&main_specs, &init_specs);
+        let is_initialized = uninitialized.is_empty();
+        let phase = self.phase(pod, &main_specs, &init_specs, is_initialized);
+
+        pod["status"]["containerStatuses"] = self.container_statuses(&main_specs).into();
+        if !init_specs.is_empty() {
+            pod["status"]["initContainerStatuses"] = self.container_statuses(&init_specs).into();
         }
-        let initialized = inits.iter().all(|spec| self.is_initialized(spec));
-        let unready: Vec<&str> = mains
-            .iter()
-            .chain(inits.iter().filter(|spec| is_sidecar(spec)))
-            .map(|spec| text(spec, "/name"))
-            .filter(|name| {
-                !self.left_out.iter().any(|left| left == name)
-                    && !self.containers.get(*name).is_some_and(|container| container.ready)
-            })
-            .collect();
-        let phase =
-            if self.failed.is_some() { "Failed" } else { self.phase(pod, &mains, initialized) };
+
         pod["status"]["phase"] = phase.into();
-        if let Some((reason, message)) = &self.failed {
-            pod["status"]["reason"] = (*reason).into();
-            pod["status"]["message"] = message.clone().into();
+        if let Some(failure) = &self.failed {
+            pod["status"]["reason"] = failure.reason.into();
+            pod["status"]["message"] = failure.message.clone().into();
         }
         if !json::has(pod, "/status/startTime") {
             pod["status"]["startTime"] = clock::now();
         }
+        self.write_addresses(pod);
+
+        let has_sandbox = if self.address.is_some() { "True" } else { "False" };
+        set_condition(pod, "PodReadyToStartContainers", has_sandbox, "", "");
+        set_initialized_condition(pod, phase, &uninitialized);
+        set_ready_conditions(pod, phase, is_initialized, &unready);
+        set_condition(pod, "PodScheduled", "True", "", "");
+    }
+
+    fn container_statuses(&self, specs: &[Value]) -> Vec<Value> {
+        let waiting = Container::waiting("PodInitializing");
+        specs.iter().map(|spec| self.status_for(spec).unwrap_or(&waiting).to_json(spec)).collect()
+    }
+
+    fn write_addresses(&self, pod: &mut Value) {
         pod["status"]["hostIP"] = super::NODE_ADDRESS.to_string().into();
         pod["status"]["hostIPs"] = json!([{ "ip": super::NODE_ADDRESS.to_string() }]);
         if let Some(address) = &self.address {
             pod["status"]["podIP"] = address.clone().into();
             pod["status"]["podIPs"] = json!([{ "ip": address }]);
         }
-        let sandboxed = if self.address.is_some() { "True" } else { "False" };
-        set_condition(pod, "PodReadyToStartContainers", sandboxed, "", "");
-        let uninitialized: Vec<&str> = inits
+    }
+
+    /// Returns the names of the init containers that the pod still waits for.
+    fn uninitialized_containers<'a>(&self, init_specs: &'a [Value]) -> Vec<&'a str> {
+        init_specs
             .iter()
             .filter(|spec| !self.is_initialized(spec))
             .map(|spec| text(spec, "/name"))
-            .collect();
-        match (initialized, phase) {
-            (true, "Succeeded") => set_condition(pod, "Initialized", "True", "PodCompleted", ""),
-            (true, _) => set_condition(pod, "Initialized", "True", "", ""),
-            (false, _) => {
-                let message =
-                    format!("containers with incomplete status: [{}]", uninitialized.join(" "));
-                set_condition(pod, "Initialized", "False", "ContainersNotInitialized", &message);
-            }
-        }
-        for condition in ["Ready", "ContainersReady"] {
-            match phase {
-                "Succeeded" => set_condition(pod, condition, "False", "PodCompleted", ""),
-                "Failed" => set_condition(pod, condition, "False", "PodFailed", ""),
-                _ if unready.is_empty() && initialized => {
-                    set_condition(pod, condition, "True", "", "");
-                }
-                _ => {
-                    let message =
-                        format!("containers with unready status: [{}]", unready.join(" "));
-                    set_condition(pod, condition, "False", "ContainersNotReady", &message);
-                }
-            }
-        }
-        set_condition(pod, "PodScheduled", "True", "", "");
+            .collect()
     }
 
+    /// Returns the names of the main containers and sidecars that keep the pod from being ready.
+    fn unready_containers<'a>(
+        &self,
+        main_specs: &'a [Value],
+        init_specs: &'a [Value],
+    ) -> Vec<&'a str> {
+        let sidecar_specs = init_specs.iter().filter(|spec| is_sidecar(spec));
+        let mut names = Vec::new();
+        for spec in main_specs.iter().chain(sidecar_specs) {
+            let is_ready = self.status_for(spec).is_some_and(|container| container.ready);
+            if !is_ready && !self.is_left_out(spec) {
+                names.push(text(spec, "/name"));
+            }
+        }
+        names
+    }
+
+    /// Whether an init container has succeeded or, if it is a sidecar, has started.
     fn is_initialized(&self, spec: &Value) -> bool {
-        self.initialized
-            || self.containers.get(text(spec, "/name")).is_some_and(|container| {
-                if is_sidecar(spec) {
-                    container.started
-                } else {
-                    matches!(&container.state, State::Terminated(ended) if ended.code == 0)
-                }
-            })
+        if self.initialized {
+            return true;
+        }
+        let Some(container) = self.status_for(spec) else { return false };
+        if is_sidecar(spec) { container.started } else { container.has_succeeded() }
     }
 
-    /// As the kubelet's `getPhase`.
-    fn phase(&self, pod: &Value, mains: &[Value], initialized: bool) -> &'static str {
-        let policy = text(pod, "/spec/restartPolicy");
-        let (mut running, mut waiting, mut stopped, mut succeeded) = (0, 0, 0, 0);
-        for spec in mains {
-            let name = text(spec, "/name");
-            if self.left_out.iter().any(|left| left == name) {
-                continue;
-            }
-            match self.containers.get(name).map(|container| (&container.state, &container.last)) {
-                Some((State::Running { .. }, _)) => running += 1,
-                Some((State::Terminated(ended), _)) => {
-                    stopped += 1;
-                    succeeded += i32::from(ended.code == 0);
-                }
-                Some((State::Waiting { .. }, Some(_))) => stopped += 1,
-                _ => waiting += 1,
-            }
-        }
-        // Sidecars still run down: the pod has not ended before they have.
-        let sidecars = list(pod, "/spec/initContainers").iter().filter(|spec| is_sidecar(spec));
-        let lingering = sidecars
-            .filter_map(|spec| self.containers.get(text(spec, "/name")))
-            .any(|sidecar| matches!(sidecar.state, State::Running { .. }));
-        let init_failed = policy == "Never"
-            && list(pod, "/spec/initContainers").iter().any(|spec| {
-                let container = self.containers.get(text(spec, "/name"));
-                !is_sidecar(spec)
-                    && container.is_some_and(|container| matches!(&container.state, State::Terminated(ended) if ended.code != 0))
-            });
-        if init_failed {
+    /// Computes the pod's phase as the kubelet's `getPhase` does.
+    fn phase(
+        &self,
+        pod: &Value,
+        main_specs: &[Value],
+        init_specs: &[Value],
+        is_initialized: bool,
+    ) -> &'static str {
+        if self.failed.is_some() {
             return "Failed";
         }
-        match () {
-            () if !initialized || waiting > 0 => "Pending",
-            () if running > 0 => "Running",
-            () if stopped > 0 && (policy == "Always" || lingering) => "Running",
-            () if stopped > 0 && stopped == succeeded => "Succeeded",
-            () if stopped > 0 && policy == "Never" => "Failed",
-            () if stopped > 0 => "Running",
-            () => "Pending",
+        let restart_policy = text(pod, "/spec/restartPolicy");
+        if restart_policy == "Never" && self.has_failed_init_container(init_specs) {
+            return "Failed";
+        }
+
+        let counts = self.count_containers(main_specs);
+        if !is_initialized || counts.waiting > 0 {
+            return "Pending";
+        }
+        if counts.running > 0 {
+            return "Running";
+        }
+        if counts.stopped == 0 {
+            return "Pending";
+        }
+
+        // All main containers have stopped, but the pod is not finished until its sidecars are.
+        if restart_policy == "Always" || self.has_running_sidecar(init_specs) {
+            "Running"
+        } else if counts.stopped == counts.succeeded {
+            "Succeeded"
+        } else if restart_policy == "Never" {
+            "Failed"
+        } else {
+            "Running"
+        }
+    }
+
+    fn count_containers(&self, main_specs: &[Value]) -> ContainerCounts {
+        let mut counts = ContainerCounts::default();
+        for spec in main_specs.iter().filter(|spec| !self.is_left_out(spec)) {
+            let Some(container) = self.status_for(spec) else {
+                counts.waiting += 1;
+                continue;
+            };
+            match &container.state {
+                State::Running { .. } => counts.running += 1,
+                State::Terminated(termination) => {
+                    counts.stopped += 1;
+                    counts.succeeded += usize::from(termination.code == 0);
+                }
+                State::Waiting { .. } if container.last.is_some() => counts.stopped += 1,
+                State::Waiting { .. } => counts.waiting += 1,
+            }
+        }
+        counts
+    }
+
+    fn has_failed_init_container(&self, init_specs: &[Value]) -> bool {
+        init_specs
+            .iter()
+            .filter(|spec| !is_sidecar(spec))
+            .filter_map(|spec| self.status_for(spec))
+            .any(Container::has_failed)
+    }
+
+    fn has_running_sidecar(&self, init_specs: &[Value]) -> bool {
+        init_specs
+            .iter()
+            .filter(|spec| is_sidecar(spec))
+            .filter_map(|spec| self.status_for(spec))
+            .any(Container::is_running)
+    }
+
+    fn status_for(&self, spec: &Value) -> Option<&Container> {
+        self.containers.get(text(spec, "/name"))
+    }
+
+    fn is_left_out(&self, spec: &Value) -> bool {
+        self.left_out.iter().any(|name| name == text(spec, "/name"))
+    }
+}
+
+fn set_initialized_condition(pod: &mut Value, phase: &str, uninitialized: &[&str]) {
+    if uninitialized.is_empty() {
+        let reason = if phase == "Succeeded" { "PodCompleted" } else { "" };
+        set_condition(pod, "Initialized", "True", reason, "");
+    } else {
+        let message = format!("containers with incomplete status: [{}]", uninitialized.join(" "));
+        set_condition(pod, "Initialized", "False", "ContainersNotInitialized", &message);
+    }
+}
+
+fn set_ready_conditions(pod: &mut Value, phase: &str, is_initialized: bool, unready: &[&str]) {
+    for condition in ["Ready", "ContainersReady"] {
+        match phase {
+            "Succeeded" => set_condition(pod, condition, "False", "PodCompleted", ""),
+            "Failed" => set_condition(pod, condition, "False", "PodFailed", ""),
+            _ if unready.is_empty() && is_initialized => {
+                set_condition(pod, condition, "True", "", "");
+            }
+            _ => {
+                let message = format!("containers with unready status: [{}]", unready.join(" "));
+                set_condition(pod, condition, "False", "ContainersNotReady", &message);
+            }
         }
     }
 }
 
-/// An init container that goes on running.
+/// Whether an init container is a sidecar, which keeps running beside the main containers.
 pub(super) fn is_sidecar(spec: &Value) -> bool {
     spec["restartPolicy"] == "Always"
 }

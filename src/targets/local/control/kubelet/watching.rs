@@ -1,4 +1,7 @@
-//! The three probes of a running container, in their rhythm.
+//! Runs the startup, liveness and readiness probes of a running container periodically.
+//!
+//! The token `ready_early` is cancelled when the container is marked ready ahead of time. The
+//! initial delays of its probes then count as passed.
 
 use super::{
     super::{
@@ -15,217 +18,231 @@ use std::{future::pending, time::Duration};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// Within this time of its start a kubelet reports a container as running.
+/// A kubelet reports a container as running within this time of its start.
 pub(super) const FIRST_REPORT: Duration = Duration::from_secs(1);
-/// Between the first two looks; doubled from look to look.
-const FIRST_NAP: Duration = Duration::from_millis(10);
-/// How long the success of a readiness probe may stand for its next runs.
-const LONGEST_GAP: Duration = Duration::from_secs(3);
+/// The interval between the first two attempts of a probe without a delay. It doubles each time.
+const FIRST_RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// The longest time for which a success of the readiness probe may replace its next runs.
+const MAX_SUCCESS_REUSE: Duration = Duration::from_secs(3);
+
+/// A probe that has reached its failure threshold, so that its container must be restarted.
+pub(super) struct FailedProbe<'a> {
+    /// `startup` or `liveness`.
+    pub(super) kind: &'static str,
+    pub(super) spec: &'a Value,
+}
 
 impl Worker {
-    /// Resolves when startup or liveness give the container up: which of them, and its probe.
+    /// Runs the startup probe and then the liveness probe. Resolves only when one of them reaches
+    /// its failure threshold.
     pub(super) async fn until_unhealthy<'a>(
         &self,
         spec: &'a Value,
         running: &Running,
         started: Instant,
-        early: &CancellationToken,
-    ) -> (&'static str, &'a Value) {
-        let name = text(spec, "/name");
-        if let Some(startup) = given(spec, "startupProbe")
-            && early.run_until_cancelled(self.starts(spec, startup, running, started)).await
-                == Some(false)
-        {
-            return ("startup", startup);
-        }
-        let without_readiness = given(spec, "readinessProbe").is_none();
-        self.change(name, |status| {
-            (status.started, status.ready) = (true, without_readiness || early.is_cancelled());
-        });
-        let Some(liveness) = given(spec, "livenessProbe") else { return pending().await };
-        let rhythm = Rhythm::of(liveness);
-        let mut row = Row::default();
-        let mut next = started + first_tick(rhythm);
-        loop {
-            tick(next, rhythm, early).await;
-            let begun = Instant::now();
-            if let Some(success) = self.run_probe("Liveness", spec, liveness, rhythm, running).await
-                && row.add(success, rhythm) == Some(false)
-            {
-                return ("liveness", liveness);
+        ready_early: &CancellationToken,
+    ) -> FailedProbe<'a> {
+        if let Some(startup) = given(spec, "startupProbe") {
+            let probing = self.passes_startup_probe(spec, startup, running, started);
+            if ready_early.run_until_cancelled(probing).await == Some(false) {
+                return FailedProbe { kind: "startup", spec: startup };
             }
-            next = begun + rhythm.period;
+        }
+
+        let has_readiness_probe = given(spec, "readinessProbe").is_some();
+        self.change(text(spec, "/name"), |status| {
+            status.started = true;
+            status.ready = !has_readiness_probe || ready_early.is_cancelled();
+        });
+
+        let Some(liveness) = given(spec, "livenessProbe") else { return pending().await };
+        let timing = Rhythm::of(liveness);
+        let mut streak = Row::default();
+        let mut next_run = started + first_tick(timing);
+        loop {
+            wait_for_next_run(next_run, timing, ready_early).await;
+            next_run = Instant::now() + timing.period;
+
+            let result = self.probe_and_record("Liveness", spec, liveness, timing, running).await;
+            if let Some(success) = result
+                && streak.add(success, timing) == Some(false)
+            {
+                return FailedProbe { kind: "liveness", spec: liveness };
+            }
         }
     }
 
-    /// Whether a probe without delay succeeds at its first looks, whose failures do not count.
+    /// Whether a probe without a delay succeeds in its first attempts. Their failures do not count.
     ///
-    /// A kubelet's first look comes with its first report of the running container, some time
-    /// within a second of the start; looking early and ever less often within that second finds a
-    /// Redis that needs 15 ms without waiting for a whole period.
+    /// A kubelet first runs the probe when it first reports the container as running, at some time
+    /// within a second of the start. Retrying at growing intervals within that second finds a
+    /// Redis that needs 15 ms, without waiting for a whole period.
     async fn succeeds_early(
         &self,
         spec: &Value,
         probe: &Value,
-        rhythm: Rhythm,
+        timing: Rhythm,
         running: &Running,
     ) -> bool {
-        let begun = Instant::now();
-        let mut nap = FIRST_NAP;
-        while rhythm.delay.is_zero() && begun.elapsed() < FIRST_REPORT.min(rhythm.period) {
-            if self.found(spec, probe, rhythm, running).await == Found::Success {
+        if !timing.delay.is_zero() {
+            return false;
+        }
+
+        let began = Instant::now();
+        let mut interval = FIRST_RETRY_INTERVAL;
+        while began.elapsed() < FIRST_REPORT.min(timing.period) {
+            if self.found(spec, probe, timing, running).await == Found::Success {
                 return true;
             }
-            pause(nap).await;
-            nap *= 2;
+            pause(interval).await;
+            interval *= 2;
         }
         false
     }
 
-    /// Whether the startup probe succeeds before its failures are used up.
-    async fn starts(
+    /// Whether the startup probe succeeds before it reaches its failure threshold.
+    async fn passes_startup_probe(
         &self,
         spec: &Value,
         startup: &Value,
         running: &Running,
         started: Instant,
     ) -> bool {
-        let rhythm = Rhythm::of(startup);
-        if self.succeeds_early(spec, startup, rhythm, running).await {
+        let timing = Rhythm::of(startup);
+        if self.succeeds_early(spec, startup, timing, running).await {
             return true;
         }
-        let mut row = Row::default();
-        let mut next = started + first_tick(rhythm);
+
+        let mut streak = Row::default();
+        let mut next_run = started + first_tick(timing);
         loop {
-            pause(next.saturating_duration_since(Instant::now())).await;
-            let begun = Instant::now();
-            if let Some(success) = self.run_probe("Startup", spec, startup, rhythm, running).await
-                && let Some(verdict) = row.add(success, rhythm)
+            pause(next_run.saturating_duration_since(Instant::now())).await;
+            next_run = Instant::now() + timing.period;
+
+            let result = self.probe_and_record("Startup", spec, startup, timing, running).await;
+            if let Some(success) = result
+                && let Some(has_passed) = streak.add(success, timing)
             {
-                return verdict;
+                return has_passed;
             }
-            next = begun + rhythm.period;
         }
     }
 
-    /// Keeps the container's readiness as its probe finds it; never resolves.
+    /// Keeps the container's readiness in step with its readiness probe. Never resolves.
     pub(super) async fn keep_readiness(
         &self,
         spec: &Value,
         running: &Running,
         started: Instant,
-        early: &CancellationToken,
+        ready_early: &CancellationToken,
     ) -> Exit {
         let name = text(spec, "/name");
         let Some(readiness) = given(spec, "readinessProbe") else { return pending().await };
-        let rhythm = Rhythm::of(readiness);
+        let timing = Rhythm::of(readiness);
+
+        // The store announces a change when the container is reported as started.
         let mut changes = self.cluster.store.state_changes();
         while !self.status_of(name, |status| status.started).unwrap_or(false) {
-            // The report of the start is a change.
             if changes.changed().await.is_err() {
                 return pending().await;
             }
         }
-        let mut row = Row::default();
-        let mut passed_until = started;
-        let mut next = started + if rhythm.delay.is_zero() { rhythm.period } else { rhythm.delay };
-        if self.succeeds_early(spec, readiness, rhythm, running).await
-            && row.add(true, rhythm) == Some(true)
+
+        let mut streak = Row::default();
+        if self.succeeds_early(spec, readiness, timing, running).await
+            && streak.add(true, timing) == Some(true)
         {
             self.change(name, |status| status.ready = true);
         }
+
+        let first_wait = if timing.delay.is_zero() { timing.period } else { timing.delay };
+        let mut next_run = started + first_wait;
+        let mut success_valid_until = started;
         loop {
-            tick(next, rhythm, early).await;
-            let begun = Instant::now();
-            next = begun + rhythm.period;
-            if begun < passed_until
-                && self.cluster.skips_waits().repeated_probes
-                && !running.frozen()
-            {
+            wait_for_next_run(next_run, timing, ready_early).await;
+            let began = Instant::now();
+            next_run = began + timing.period;
+
+            let may_reuse_success =
+                began < success_valid_until && self.cluster.skips_waits().repeated_probes;
+            if may_reuse_success && !running.frozen() {
                 continue;
             }
-            let ready = self
-                .run_probe("Readiness", spec, readiness, rhythm, running)
-                .await
-                .and_then(|success| row.add(success, rhythm));
-            ready.into_iter().for_each(|ready| self.change(name, |status| status.ready = ready));
-            passed_until = if ready == Some(true) {
-                begun + LONGEST_GAP.min(rhythm.period * rhythm.failures)
+
+            let result = self.probe_and_record("Readiness", spec, readiness, timing, running).await;
+            let verdict = result.and_then(|success| streak.add(success, timing));
+            if let Some(is_ready) = verdict {
+                self.change(name, |status| status.ready = is_ready);
+            }
+            success_valid_until = if verdict == Some(true) {
+                began + MAX_SUCCESS_REUSE.min(timing.period * timing.failures)
             } else {
-                begun
+                began
             };
         }
     }
 
+    /// Runs a probe once, without recording an event.
     pub(super) async fn found(
         &self,
         spec: &Value,
         probe: &Value,
-        rhythm: Rhythm,
+        timing: Rhythm,
         running: &Running,
     ) -> Found {
         let Some(sandbox) = self.sandbox.get() else {
             return Found::Unknown("the pod has no sandbox".into());
         };
-        probe::run_probe(
-            probe,
-            spec,
-            &self.cluster.network,
-            sandbox.address(),
-            running,
-            rhythm.timeout,
-        )
-        .await
+        let network = &self.cluster.network;
+        probe::run_probe(probe, spec, network, sandbox.address(), running, timing.timeout).await
     }
 
-    /// Runs the probe once and records a failure; `None` where it counts neither way.
-    async fn run_probe(
+    /// Runs a probe once, and records an event if it does not succeed. Returns whether it
+    /// succeeded, or `None` if the run counts as neither success nor failure.
+    async fn probe_and_record(
         &self,
         kind: &str,
         spec: &Value,
         probe: &Value,
-        rhythm: Rhythm,
+        timing: Rhythm,
         running: &Running,
     ) -> Option<bool> {
-        match self.found(spec, probe, rhythm, running).await {
+        match self.found(spec, probe, timing, running).await {
             Found::Success => Some(true),
             Found::Failure(_) | Found::Unknown(_) if running.exit().is_some() => None,
-            Found::Failure(seen) => {
-                self.record_event(
-                    Level::Warning,
-                    "Unhealthy",
-                    &format!("{kind} probe failed: {seen}"),
-                );
+            Found::Failure(output) => {
+                let message = format!("{kind} probe failed: {output}");
+                self.record_event(Level::Warning, "Unhealthy", &message);
                 Some(false)
             }
-            Found::Unknown(why) => {
-                self.record_event(
-                    Level::Warning,
-                    "Unhealthy",
-                    &format!("{kind} probe errored and resulted in unknown state: {why}"),
-                );
+            Found::Unknown(reason) => {
+                let message =
+                    format!("{kind} probe errored and resulted in unknown state: {reason}");
+                self.record_event(Level::Warning, "Unhealthy", &message);
                 None
             }
         }
     }
 }
 
-/// Waits for the next run of a probe. A container that became ready `early` counts as older than
-/// all delays.
-async fn tick(next: Instant, rhythm: Rhythm, early: &CancellationToken) {
-    let left = || next.saturating_duration_since(Instant::now());
-    early.run_until_cancelled(pause(left())).await;
-    pause(left().min(rhythm.period)).await;
+/// Waits until `next_run`. Once the container has become ready early, waits at most one period.
+async fn wait_for_next_run(next_run: Instant, timing: Rhythm, ready_early: &CancellationToken) {
+    let remaining = || next_run.saturating_duration_since(Instant::now());
+    ready_early.run_until_cancelled(pause(remaining())).await;
+    pause(remaining().min(timing.period)).await;
 }
 
-pub(super) fn given<'a>(spec: &'a Value, name: &str) -> Option<&'a Value> {
-    spec.get(name).filter(|probe| !probe.is_null())
+/// Returns the probe in a field such as `livenessProbe`, or `None` if the container has none.
+pub(super) fn given<'a>(spec: &'a Value, field: &str) -> Option<&'a Value> {
+    spec.get(field).filter(|probe| !probe.is_null())
 }
 
-/// The kubelet looks at whole periods, and not before the delay.
-pub(super) fn first_tick(rhythm: Rhythm) -> Duration {
-    let periods = rhythm.delay.as_secs().div_ceil(rhythm.period.as_secs().max(1)).max(1);
-    rhythm.period * u32::try_from(periods).unwrap_or(1)
+/// Returns the container's age at the first counted run of a probe. The kubelet probes at whole
+/// periods, and not before the initial delay.
+pub(super) fn first_tick(timing: Rhythm) -> Duration {
+    let period_seconds = timing.period.as_secs().max(1);
+    let periods = timing.delay.as_secs().div_ceil(period_seconds).max(1);
+    timing.period * u32::try_from(periods).unwrap_or(1)
 }
 
 #[cfg(test)]

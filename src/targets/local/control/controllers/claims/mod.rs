@@ -1,15 +1,14 @@
-//! Claims find a volume that is there or get one made by their class; what is given up is
-//! reclaimed.
+//! The PersistentVolume controller: binds each claim to an existing volume or to one that its class
+//! provisions, and reclaims the volumes of deleted claims.
 
 mod classes;
 mod provision;
 
 use super::{
     super::{
-        admission, deletion, events,
-        events::Level,
-        json,
-        json::{key_of, list, text},
+        admission, deletion,
+        events::{self, Level},
+        json::{self, key_of, list, text},
         pods,
         store::{Refusal, Store},
     },
@@ -26,11 +25,13 @@ pub(super) const SELECTED_NODE: &str = "/metadata/annotations/volume.kubernetes.
 
 const SOURCE: &str = "persistentvolume-controller";
 
-/// Lets a claim in: with its defaults and, where it names no class, the default one.
+/// Validates and stores a new claim, with its defaults. A claim that names no class gets the
+/// default class.
 pub(in super::super) fn admit(store: &Store, mut claim: Value) -> Result<Arc<Value>, Refusal> {
     defaults::fill(&mut claim);
     admission::check_new(&claim)?;
     admission::limit_range::check(store, &claim)?;
+
     if claim["metadata"]["labels"].is_null()
         && let Some(metadata) = claim["metadata"].as_object_mut()
     {
@@ -41,6 +42,7 @@ pub(in super::super) fn admit(store: &Store, mut claim: Value) -> Result<Arc<Val
     {
         claim["spec"]["storageClassName"] = class["metadata"]["name"].clone();
     }
+
     admission::quota::check(store, &claim)?;
     store.create(claim)
 }
@@ -48,33 +50,38 @@ pub(in super::super) fn admit(store: &Store, mut claim: Value) -> Result<Arc<Val
 pub(super) fn reconcile(context: &Context<'_>) {
     for claim in context.store.list("PersistentVolumeClaim", None) {
         if json::has(&claim, "/metadata/deletionTimestamp") {
-            if !is_used(context, &claim) {
+            if !is_in_use(context, &claim) {
                 context.store.remove(&json::key(&claim));
             }
         } else if claim["status"]["phase"] == "Bound" {
-            grow(context, &claim);
+            expand_if_requested(context, &claim);
         } else {
-            bind(context, &claim);
+            sync_unbound_claim(context, &claim);
         }
     }
+
     for volume in context.store.list("PersistentVolume", None) {
-        reclaim(context, &volume);
+        sync_volume(context, &volume);
     }
 }
 
-/// Whether a pod still holds the claim: every one that was scheduled and is there, completed or
-/// not.
-fn is_used(context: &Context<'_>, claim: &Value) -> bool {
-    let name = text(claim, "/metadata/name");
-    context.store.list("Pod", Some(text(claim, "/metadata/namespace"))).iter().any(|pod| {
-        let uses =
-            |volume: &Value| pods::claim_name(pod, volume).is_some_and(|claim| claim == name);
-        !text(pod, "/spec/nodeName").is_empty() && list(pod, "/spec/volumes").iter().any(uses)
-    })
+/// Whether a scheduled pod uses the claim. A pod that has completed counts too.
+fn is_in_use(context: &Context<'_>, claim: &Value) -> bool {
+    let claim_name = text(claim, "/metadata/name");
+    let pods = context.store.list("Pod", Some(text(claim, "/metadata/namespace")));
+    pods.iter().any(|pod| !text(pod, "/spec/nodeName").is_empty() && uses_claim(pod, claim_name))
 }
 
-fn bind(context: &Context<'_>, claim: &Value) {
-    // A claim made before there was a default class gets it later.
+fn uses_claim(pod: &Value, claim_name: &str) -> bool {
+    list(pod, "/spec/volumes")
+        .iter()
+        .filter_map(|volume| pods::claim_name(pod, volume))
+        .any(|name| name == claim_name)
+}
+
+/// Binds the claim to an existing or a new volume, or records an event that says why it must wait.
+fn sync_unbound_claim(context: &Context<'_>, claim: &Value) {
+    // A claim that was created before there was a default class gets it later.
     if !json::has(claim, "/spec/storageClassName")
         && let Some(class) = classes::default(context.store)
     {
@@ -83,154 +90,180 @@ fn bind(context: &Context<'_>, claim: &Value) {
         });
         return;
     }
-    let waits = waits_for_consumer(context, claim);
-    let selected = text(claim, SELECTED_NODE);
-    if waits && selected.is_empty() {
-        record_event(
-            context,
-            claim,
-            Level::Normal,
-            "WaitForFirstConsumer",
-            "waiting for first consumer to be created before binding",
-        );
+
+    let selected_node = text(claim, SELECTED_NODE);
+    if waits_for_consumer(context, claim) && selected_node.is_empty() {
+        let message = "waiting for first consumer to be created before binding";
+        record_event(context, claim, Level::Normal, "WaitForFirstConsumer", message);
         return;
     }
-    let node = context.store.get(&key_of("Node", "", selected));
-    if let Some(volume) = available(context, claim, node.as_deref()) {
+
+    let node = context.store.get(&key_of("Node", "", selected_node));
+    if let Some(volume) = find_volume(context, claim, node.as_deref()) {
         marry(context, claim, &volume);
         return;
     }
-    let name = text(claim, "/spec/storageClassName");
+
+    let class_name = text(claim, "/spec/storageClassName");
     match classes::of(context.store, claim) {
-        Some(class) => provision::provision(context, claim, &class, selected),
-        None if name.is_empty() => {
-            let words =
+        Some(class) => provision::provision(context, claim, &class, selected_node),
+        None if class_name.is_empty() => {
+            let message =
                 "no persistent volumes available for this claim and no storage class is set";
-            record_event(context, claim, Level::Normal, "FailedBinding", words);
+            record_event(context, claim, Level::Normal, "FailedBinding", message);
         }
         None => {
-            record_event(
-                context,
-                claim,
-                Level::Warning,
-                "ProvisioningFailed",
-                &format!("storageclass.storage.k8s.io {name:?} not found"),
-            );
+            let message = format!("storageclass.storage.k8s.io {class_name:?} not found");
+            record_event(context, claim, Level::Warning, "ProvisioningFailed", &message);
         }
     }
 }
 
-/// The amount at a pointer; `None` where there is none that can be read.
-fn size(object: &Value, pointer: &str) -> Option<Quantity> {
+/// Returns the smallest free volume that fits the claim and, if one is given, the node. A volume
+/// that is reserved for this claim comes before all others.
+fn find_volume(context: &Context<'_>, claim: &Value, node: Option<&Value>) -> Option<Arc<Value>> {
+    let requested = quantity_at(claim, "/spec/resources/requests/storage")?;
+    let volumes = context.store.list("PersistentVolume", None);
+    volumes
+        .into_iter()
+        .filter(|volume| is_free_for(volume, claim) && matches_spec(volume, claim))
+        .filter(|volume| capacity(volume) >= requested)
+        .filter(|volume| node.is_none_or(|node| volume_is_for(volume, node)))
+        .min_by_key(|volume| (volume["spec"]["claimRef"].is_null(), capacity(volume)))
+}
+
+/// Whether the volume is neither released nor reserved for another claim.
+fn is_free_for(volume: &Value, claim: &Value) -> bool {
+    if volume["status"]["phase"] == "Released" {
+        return false;
+    }
+    let reference = &volume["spec"]["claimRef"];
+    if reference.is_null() {
+        return true;
+    }
+
+    let metadata = &claim["metadata"];
+    let has_same_name =
+        reference["name"] == metadata["name"] && reference["namespace"] == metadata["namespace"];
+    has_same_name && (reference["uid"].is_null() || reference["uid"] == metadata["uid"])
+}
+
+/// Whether the volume has the name, class, modes and labels that the claim asks for.
+fn matches_spec(volume: &Value, claim: &Value) -> bool {
+    let requested_name = text(claim, "/spec/volumeName");
+    let name_fits = requested_name.is_empty() || requested_name == text(volume, "/metadata/name");
+    let class_fits =
+        text(volume, "/spec/storageClassName") == text(claim, "/spec/storageClassName");
+
+    let offered_modes = list(volume, "/spec/accessModes");
+    let modes_fit = volume["spec"]["volumeMode"] == claim["spec"]["volumeMode"]
+        && list(claim, "/spec/accessModes").iter().all(|mode| offered_modes.contains(mode));
+
+    let label_selector = &claim["spec"]["selector"];
+    let labels_fit =
+        label_selector.is_null() || selector::matches(label_selector, json::labels(volume));
+
+    name_fits && class_fits && modes_fit && labels_fit
+}
+
+fn capacity(volume: &Value) -> Quantity {
+    quantity_at(volume, "/spec/capacity/storage").unwrap_or_default()
+}
+
+/// Returns the quantity at a JSON pointer, or `None` if it is missing or malformed.
+fn quantity_at(object: &Value, pointer: &str) -> Option<Quantity> {
     object.pointer(pointer).and_then(|value| Quantity::of(value).ok())
 }
 
-/// The smallest volume that is free and fits.
-fn available(context: &Context<'_>, claim: &Value, node: Option<&Value>) -> Option<Arc<Value>> {
-    let wanted = size(claim, "/spec/resources/requests/storage")?;
-    let capacity = |volume: &Value| size(volume, "/spec/capacity/storage").unwrap_or_default();
-    let asked_for = text(claim, "/spec/volumeName");
-    let fits = |volume: &&Arc<Value>| {
-        let reference = &volume["spec"]["claimRef"];
-        let free = reference.is_null()
-            || (reference["name"] == claim["metadata"]["name"]
-                && reference["namespace"] == claim["metadata"]["namespace"]
-                && (reference["uid"].is_null() || reference["uid"] == claim["metadata"]["uid"]));
-        let modes = list(volume, "/spec/accessModes");
-        free && volume["status"]["phase"] != "Released"
-            && (asked_for.is_empty() || asked_for == text(volume, "/metadata/name"))
-            && text(volume, "/spec/storageClassName") == text(claim, "/spec/storageClassName")
-            && volume["spec"]["volumeMode"] == claim["spec"]["volumeMode"]
-            && capacity(volume) >= wanted
-            && list(claim, "/spec/accessModes").iter().all(|mode| modes.contains(mode))
-            && (claim["spec"]["selector"].is_null()
-                || selector::matches(&claim["spec"]["selector"], json::labels(volume)))
-            && node.is_none_or(|node| volume_is_for(volume, node))
-    };
-    let volumes = context.store.list("PersistentVolume", None);
-    volumes
-        .iter()
-        .filter(fits)
-        .min_by_key(|volume| (volume["spec"]["claimRef"].is_null(), capacity(volume)))
-        .cloned()
-}
-
-/// Whether a volume for the claim could be had on the node.
+/// Whether the claim can get a volume on the node, either an existing or a provisioned one.
 pub(super) fn can_be_made(context: &Context<'_>, claim: &Value, node: &Value) -> bool {
-    available(context, claim, Some(node)).is_some()
+    find_volume(context, claim, Some(node)).is_some()
         || classes::of(context.store, claim)
             .is_some_and(|class| class["provisioner"] != classes::NO_PROVISIONER)
 }
 
+/// Binds the claim and the volume to each other.
 fn marry(context: &Context<'_>, claim: &Value, volume: &Value) {
     context.update(volume, |volume| {
-        volume["spec"]["claimRef"] = json!({ "apiVersion": "v1", "kind": "PersistentVolumeClaim", "name": claim["metadata"]["name"],
-            "namespace": claim["metadata"]["namespace"], "uid": claim["metadata"]["uid"] });
+        volume["spec"]["claimRef"] = json!({
+            "apiVersion": "v1",
+            "kind": "PersistentVolumeClaim",
+            "name": claim["metadata"]["name"],
+            "namespace": claim["metadata"]["namespace"],
+            "uid": claim["metadata"]["uid"]
+        });
         volume["status"] = json!({ "phase": "Bound" });
     });
+
     context.update(claim, |claim| {
         claim["spec"]["volumeName"] = volume["metadata"]["name"].clone();
-        claim["status"] = json!({ "phase": "Bound", "accessModes": volume["spec"]["accessModes"], "capacity": volume["spec"]["capacity"] });
+        claim["status"] = json!({
+            "phase": "Bound",
+            "accessModes": volume["spec"]["accessModes"],
+            "capacity": volume["spec"]["capacity"]
+        });
         json::set(claim, "/metadata/annotations/pv.kubernetes.io~1bind-completed", "yes".into());
     });
 }
 
-/// Expands the volume of a claim that asks for more, where its class has a resizer; whether it may
-/// ask at all was admission's business.
-fn grow(context: &Context<'_>, claim: &Value) {
+/// Expands the volume of a claim that requests more than it has, if its class has a resizer.
+/// Admission has already checked that the claim may request more.
+fn expand_if_requested(context: &Context<'_>, claim: &Value) {
     let request = &claim["spec"]["resources"]["requests"]["storage"];
-    let has = size(claim, "/status/capacity/storage").unwrap_or_default();
-    if Quantity::of(request).unwrap_or_default() <= has {
+    let current = quantity_at(claim, "/status/capacity/storage").unwrap_or_default();
+    if Quantity::of(request).unwrap_or_default() <= current {
         return;
     }
-    if classes::of(context.store, claim).is_none_or(|class| !classes::has_resizer(&class)) {
-        record_event(
-            context,
-            claim,
-            Level::Normal,
-            "ExternalExpanding",
-            "waiting for an external controller to expand this PVC",
-        );
+
+    let class = classes::of(context.store, claim);
+    let has_resizer = class.is_some_and(|class| classes::has_resizer(&class));
+    if !has_resizer {
+        let message = "waiting for an external controller to expand this PVC";
+        record_event(context, claim, Level::Normal, "ExternalExpanding", message);
         return;
     }
-    if let Some(volume) =
-        context.store.get(&key_of("PersistentVolume", "", text(claim, "/spec/volumeName")))
-    {
+
+    let volume_key = key_of("PersistentVolume", "", text(claim, "/spec/volumeName"));
+    if let Some(volume) = context.store.get(&volume_key) {
         context.update(&volume, |volume| volume["spec"]["capacity"]["storage"] = request.clone());
     }
     context.update(claim, |claim| claim["status"]["capacity"]["storage"] = request.clone());
-    record_event(
-        context,
-        claim,
-        Level::Normal,
-        "FileSystemResizeSuccessful",
-        "MountVolume.NodeExpandVolume succeeded for volume",
-    );
+    let message = "MountVolume.NodeExpandVolume succeeded for volume";
+    record_event(context, claim, Level::Normal, "FileSystemResizeSuccessful", message);
 }
 
-fn reclaim(context: &Context<'_>, volume: &Value) {
-    let reference = &volume["spec"]["claimRef"];
-    let phase =
-        |phase: &str| context.update(volume, |volume| volume["status"]["phase"] = phase.into());
+/// Removes a deleted volume, marks an unbound one as available, and applies the reclaim policy to
+/// one whose claim is gone.
+fn sync_volume(context: &Context<'_>, volume: &Value) {
     if json::has(volume, "/metadata/deletionTimestamp") {
         context.store.remove(&json::key(volume));
         return;
     }
+
+    let reference = &volume["spec"]["claimRef"];
     if reference.is_null() || reference["uid"].is_null() {
-        return phase("Available");
-    }
-    let key =
-        key_of("PersistentVolumeClaim", text(reference, "/namespace"), text(reference, "/name"));
-    if context.store.get(&key).is_some_and(|claim| claim["metadata"]["uid"] == reference["uid"]) {
+        set_phase(context, volume, "Available");
         return;
     }
+
+    let claim_key =
+        key_of("PersistentVolumeClaim", text(reference, "/namespace"), text(reference, "/name"));
+    let claim = context.store.get(&claim_key);
+    if claim.is_some_and(|claim| claim["metadata"]["uid"] == reference["uid"]) {
+        return;
+    }
+
     if volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete" {
         deletion::delete(context.store, volume, None);
     } else {
-        phase("Released");
+        set_phase(context, volume, "Released");
     }
 }
 
-fn record_event(context: &Context<'_>, claim: &Value, level: Level, reason: &str, words: &str) {
-    events::record_event_once(context.store, claim, level, reason, words, SOURCE);
+fn set_phase(context: &Context<'_>, volume: &Value, phase: &str) {
+    context.update(volume, |volume| volume["status"]["phase"] = phase.into());
+}
+
+fn record_event(context: &Context<'_>, claim: &Value, level: Level, reason: &str, message: &str) {
+    events::record_event_once(context.store, claim, level, reason, message, SOURCE);
 }

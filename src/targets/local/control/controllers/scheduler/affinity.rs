@@ -1,164 +1,200 @@
-//! Pods that seek or avoid one another, and their spread over nodes.
+//! Filters and scores nodes by pod affinity, pod anti-affinity and topology spread constraints.
+//!
+//! Each of these rules has a `topologyKey`, which names a node label. The nodes that have the same
+//! value for that label form a domain, such as a zone.
 
 use super::super::super::{
     json::{labels, list, number, text},
     taint,
 };
 use crate::manifest::selector;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{collections::BTreeMap, sync::Arc};
 
-/// What else there is.
+const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
+const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
+
+/// The objects that the scheduler considers while it places one pod.
 pub(super) struct World<'a> {
     pub(super) nodes: &'a [Arc<Value>],
+    /// All other pods that have not finished.
     pub(super) pods: &'a [Arc<Value>],
     pub(super) namespaces: &'a [Arc<Value>],
 }
 
 impl World<'_> {
+    /// Returns the pod's node, or `None` if the pod is not on any.
     fn node_of(&self, pod: &Value) -> Option<&Value> {
         let name = text(pod, "/spec/nodeName");
-        self.nodes
-            .iter()
-            .find(|node| !name.is_empty() && text(node, "/metadata/name") == name)
-            .map(|node| &**node)
+        if name.is_empty() {
+            return None;
+        }
+        let node = self.nodes.iter().find(|node| text(node, "/metadata/name") == name)?;
+        Some(&**node)
     }
 
-    /// Pods on nodes of the same domain that the term chooses; `None` where the node is in no such
-    /// domain.
-    fn in_domain(&self, owner: &Value, term: &Value, node: &Value) -> Option<usize> {
+    /// Returns the domain of the pod's node under a topology key.
+    fn domain_of(&self, pod: &Value, topology_key: &str) -> Option<&str> {
+        label(self.node_of(pod)?, topology_key)
+    }
+
+    /// Counts the pods in the node's domain that a term of the pod `owner` selects. Returns `None`
+    /// if the node lacks the term's topology label.
+    fn count_in_domain(&self, owner: &Value, term: &Value, node: &Value) -> Option<usize> {
         let key = text(term, "/topologyKey");
         let domain = label(node, key)?;
-        let chosen = self.pods.iter().filter(|pod| self.chooses(owner, term, pod));
-        Some(
-            chosen
-                .filter(|pod| {
-                    self.node_of(pod)
-                        .and_then(|node| label(node, key))
-                        .is_some_and(|other| other == domain)
-                })
-                .count(),
-        )
+        let selected = self.pods.iter().filter(|pod| self.selects(owner, term, pod));
+        Some(selected.filter(|pod| self.domain_of(pod, key) == Some(domain)).count())
     }
 
-    fn chooses(&self, owner: &Value, term: &Value, pod: &Value) -> bool {
-        let namespace = text(pod, "/metadata/namespace");
-        let named = list(term, "/namespaces");
-        let selector = &term["namespaceSelector"];
-        let right_namespace = if named.is_empty() && selector.is_null() {
-            namespace == text(owner, "/metadata/namespace")
-        } else {
-            named.iter().any(|name| name == namespace)
-                || self.namespaces.iter().any(|other| {
-                    text(other, "/metadata/name") == namespace
-                        && selector::matches(selector, labels(other))
-                })
-        };
-        right_namespace && selector::matches(&term["labelSelector"], labels(pod))
+    /// Whether a term of the pod `owner` selects `pod`.
+    fn selects(&self, owner: &Value, term: &Value, pod: &Value) -> bool {
+        self.covers_namespace(owner, term, text(pod, "/metadata/namespace"))
+            && selector::matches(&term["labelSelector"], labels(pod))
+    }
+
+    /// Whether a term applies to a namespace. By default it applies only to that of its owner.
+    fn covers_namespace(&self, owner: &Value, term: &Value, namespace: &str) -> bool {
+        let listed = list(term, "/namespaces");
+        let namespace_selector = &term["namespaceSelector"];
+        if listed.is_empty() && namespace_selector.is_null() {
+            return namespace == text(owner, "/metadata/namespace");
+        }
+        if listed.iter().any(|name| name == namespace) {
+            return true;
+        }
+
+        self.namespaces
+            .iter()
+            .filter(|object| text(object, "/metadata/name") == namespace)
+            .any(|object| selector::matches(namespace_selector, labels(object)))
     }
 }
 
-const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
-const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
-
-/// Why the node is not for the pod, as far as other pods are concerned.
-pub(super) fn filter(pod: &Value, node: &Value, world: &World<'_>) -> Option<String> {
-    for term in list(pod, &format!("/spec/affinity/podAntiAffinity/{REQUIRED}")) {
-        if world.in_domain(pod, term, node).is_some_and(|count| count > 0) {
+/// Returns the reason why other pods rule the node out for this pod, or `None` if they do not.
+pub(super) fn filter(pod: &Value, node: &Value, cluster: &World<'_>) -> Option<String> {
+    for term in required_terms(pod, "podAntiAffinity") {
+        if cluster.count_in_domain(pod, term, node).unwrap_or(0) > 0 {
             return Some("node(s) didn't match pod anti-affinity rules".into());
         }
     }
-    for other in world.pods {
-        let Some(other_node) = world.node_of(other) else { continue };
-        for term in list(other, &format!("/spec/affinity/podAntiAffinity/{REQUIRED}")) {
-            let key = text(term, "/topologyKey");
-            let same = label(node, key).is_some() && label(node, key) == label(other_node, key);
-            if same && world.chooses(other, term, pod) {
-                return Some("node(s) didn't satisfy existing pods anti-affinity rules".into());
-            }
-        }
+
+    if cluster.pods.iter().any(|other| repels(other, pod, node, cluster)) {
+        return Some("node(s) didn't satisfy existing pods anti-affinity rules".into());
     }
-    for term in list(pod, &format!("/spec/affinity/podAffinity/{REQUIRED}")) {
-        let nobody_anywhere = !world
-            .pods
-            .iter()
-            .any(|other| world.chooses(pod, term, other) && world.node_of(other).is_some());
-        // The first of a group that seeks itself may go anywhere.
-        let first = nobody_anywhere
-            && world.chooses(pod, term, pod)
-            && label(node, text(term, "/topologyKey")).is_some();
-        if !first && world.in_domain(pod, term, node).is_none_or(|count| count == 0) {
+
+    for term in required_terms(pod, "podAffinity") {
+        if !meets_affinity_term(pod, term, node, cluster) {
             return Some("node(s) didn't match pod affinity rules".into());
         }
     }
-    for constraint in list(pod, "/spec/topologySpreadConstraints")
+
+    list(pod, "/spec/topologySpreadConstraints")
         .iter()
         .filter(|constraint| constraint["whenUnsatisfiable"] != "ScheduleAnyway")
-    {
-        if let Some(reason) = skewed(pod, node, world, constraint) {
-            return Some(reason);
-        }
-    }
-    None
+        .find_map(|constraint| spread_violation(pod, constraint, node, cluster))
 }
 
-fn skewed(pod: &Value, node: &Value, world: &World<'_>, constraint: &Value) -> Option<String> {
+/// `kind` is `podAffinity` or `podAntiAffinity`.
+fn required_terms<'a>(pod: &'a Value, kind: &str) -> &'a [Value] {
+    list(pod, &format!("/spec/affinity/{kind}/{REQUIRED}"))
+}
+
+/// Whether the anti-affinity of an existing pod keeps the new pod off the node.
+fn repels(existing: &Value, pod: &Value, node: &Value, cluster: &World<'_>) -> bool {
+    required_terms(existing, "podAntiAffinity").iter().any(|term| {
+        let key = text(term, "/topologyKey");
+        let domain = label(node, key);
+        let is_same_domain = domain.is_some() && domain == cluster.domain_of(existing, key);
+        is_same_domain && cluster.selects(existing, term, pod)
+    })
+}
+
+fn meets_affinity_term(pod: &Value, term: &Value, node: &Value, cluster: &World<'_>) -> bool {
+    let Some(matches_in_domain) = cluster.count_in_domain(pod, term, node) else {
+        return false;
+    };
+    if matches_in_domain > 0 {
+        return true;
+    }
+
+    // The first pod of a group with affinity to itself may go anywhere.
+    let has_match_anywhere = cluster
+        .pods
+        .iter()
+        .any(|other| cluster.selects(pod, term, other) && cluster.node_of(other).is_some());
+    !has_match_anywhere && cluster.selects(pod, term, pod)
+}
+
+/// Returns the reason why a topology spread constraint rules the node out, if it does.
+fn spread_violation(
+    pod: &Value,
+    constraint: &Value,
+    node: &Value,
+    cluster: &World<'_>,
+) -> Option<String> {
     let key = text(constraint, "/topologyKey");
     let Some(domain) = label(node, key) else {
         return Some(
             "node(s) didn't match pod topology spread constraints (missing required label)".into(),
         );
     };
-    let mut counts: BTreeMap<&str, i64> = world
+
+    // A domain counts only if it has a node that would accept the pod.
+    let mut pods_by_domain: BTreeMap<&str, i64> = cluster
         .nodes
         .iter()
         .filter(|node| super::filter(pod, node).is_none())
         .filter_map(|node| Some((label(node, key)?, 0)))
         .collect();
-    for other in world.pods.iter().filter(|other| world.chooses(pod, constraint, other)) {
-        if let Some(count) = world
-            .node_of(other)
-            .and_then(|node| label(node, key))
-            .and_then(|domain| counts.get_mut(domain))
+    for other in cluster.pods.iter().filter(|other| cluster.selects(pod, constraint, other)) {
+        if let Some(other_domain) = cluster.domain_of(other, key)
+            && let Some(count) = pods_by_domain.get_mut(other_domain)
         {
             *count += 1;
         }
     }
-    let own = i64::from(selector::matches(&constraint["labelSelector"], labels(pod)));
-    let least = counts.values().copied().min().unwrap_or(0);
-    let here = counts.get(domain).copied().unwrap_or(0);
-    let most = number(constraint, "/maxSkew").unwrap_or(1);
-    (here + own - least > most)
-        .then(|| "node(s) didn't match pod topology spread constraints".into())
+
+    let selects_itself = selector::matches(&constraint["labelSelector"], labels(pod));
+    let count_here = pods_by_domain.get(domain).copied().unwrap_or(0) + i64::from(selects_itself);
+    let min_count = pods_by_domain.values().copied().min().unwrap_or(0);
+    let max_skew = number(constraint, "/maxSkew").unwrap_or(1);
+    if count_here - min_count > max_skew {
+        return Some("node(s) didn't match pod topology spread constraints".into());
+    }
+    None
 }
 
-/// How much the pod would like the node.
-pub(super) fn preference(pod: &Value, node: &Value, world: &World<'_>) -> i64 {
+/// Scores a node by the pod's soft rules and the node's soft taints. A higher score is better.
+pub(super) fn preference(pod: &Value, node: &Value, cluster: &World<'_>) -> i64 {
     let weight = |entry: &Value| number(entry, "/weight").unwrap_or(1);
     let mut score = 0;
+
     for entry in list(pod, &format!("/spec/affinity/nodeAffinity/{PREFERRED}")) {
-        let selector = serde_json::json!({ "nodeSelectorTerms": [entry["preference"]] });
+        let selector = json!({ "nodeSelectorTerms": [entry["preference"]] });
         if super::node_matches(&selector, node) {
             score += weight(entry);
         }
     }
+
     for (kind, sign) in [("podAffinity", 1), ("podAntiAffinity", -1)] {
         for entry in list(pod, &format!("/spec/affinity/{kind}/{PREFERRED}")) {
-            let count = world.in_domain(pod, &entry["podAffinityTerm"], node).unwrap_or(0);
+            let count = cluster.count_in_domain(pod, &entry["podAffinityTerm"], node).unwrap_or(0);
             score += sign * weight(entry) * i64::try_from(count).unwrap_or(i64::MAX);
         }
     }
-    for constraint in list(pod, "/spec/topologySpreadConstraints")
-        .iter()
-        .filter(|constraint| constraint["whenUnsatisfiable"] == "ScheduleAnyway")
-    {
-        score -=
-            i64::try_from(world.in_domain(pod, constraint, node).unwrap_or(0)).unwrap_or(i64::MAX);
+
+    for constraint in list(pod, "/spec/topologySpreadConstraints") {
+        if constraint["whenUnsatisfiable"] == "ScheduleAnyway" {
+            let count = cluster.count_in_domain(pod, constraint, node).unwrap_or(0);
+            score -= i64::try_from(count).unwrap_or(i64::MAX);
+        }
     }
-    for taint in
-        list(node, "/spec/taints").iter().filter(|taint| taint["effect"] == "PreferNoSchedule")
-    {
-        score -= i64::from(taint::tolerates(pod, taint).is_none());
+
+    for taint in list(node, "/spec/taints") {
+        if taint["effect"] == "PreferNoSchedule" && taint::tolerates(pod, taint).is_none() {
+            score -= 1;
+        }
     }
     score
 }

@@ -1,4 +1,6 @@
 //! Finds a node for each pod, or says why there is none.
+//!
+//! Like kube-scheduler, it first filters the nodes and then picks the best of the rest.
 
 mod affinity;
 mod storage;
@@ -14,151 +16,159 @@ use super::{
 };
 use crate::manifest::selector;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
-const SOURCE: &str = "default-scheduler";
+const SCHEDULER_NAME: &str = "default-scheduler";
 
 pub(super) fn reconcile(context: &Context<'_>) {
-    let mut pods = context.store.list("Pod", None);
-    pods.retain(|pod| {
+    let mut pending = context.store.list("Pod", None);
+    pending.retain(|pod| {
         pods::is_active(pod)
             && text(pod, "/spec/nodeName").is_empty()
-            && pod["spec"]["schedulerName"] == SOURCE
+            && pod["spec"]["schedulerName"] == SCHEDULER_NAME
     });
-    // Those for whom volumes were made come first: nobody else may take the place that they were
-    // made for.
-    pods.sort_by_cached_key(|pod| storage::promised(context, pod).is_none());
-    for pod in pods {
-        one(context, &pod);
-    }
-}
 
-fn one(context: &Context<'_>, pod: &Value) {
-    let nodes = context.store.list("Node", None);
-    match place(context, pod, &nodes) {
-        Ok(node) => {
-            if !storage::reserve(context, pod, &node) {
-                // Its volumes are being made; the change wakes us.
-                return;
+    // Pods whose volumes were provisioned for a node come first, so that no other pod takes their
+    // place on that node.
+    pending.sort_by_cached_key(|pod| storage::promised(context, pod).is_none());
+    for pod in pending {
+        let nodes = context.store.list("Node", None);
+        match place(context, &pod, &nodes) {
+            Ok(node_name) => assign(context, &pod, &node_name),
+            Err(reasons) => {
+                let message = format!("0/{} nodes are available: {reasons}", nodes.len());
+                mark_unschedulable(context, &pod, &message);
             }
-            context.update(pod, |pod| {
-                pod["spec"]["nodeName"] = node.clone().into();
-                set_condition(pod, "PodScheduled", "True", "", "");
-            });
-            let words = format!(
-                "Successfully assigned {}/{} to {node}",
-                text(pod, "/metadata/namespace"),
-                text(pod, "/metadata/name")
-            );
-            events::record_event(context.store, pod, Level::Normal, "Scheduled", &words, SOURCE);
-        }
-        Err(why) => {
-            let words = format!("0/{} nodes are available: {why}", nodes.len());
-            context.update(pod, |pod| {
-                set_condition(pod, "PodScheduled", "False", "Unschedulable", &words);
-            });
-            events::record_event_once(
-                context.store,
-                pod,
-                Level::Warning,
-                "FailedScheduling",
-                &words,
-                SOURCE,
-            );
         }
     }
 }
 
-/// The best node, or the reasons that stand against each.
+/// Assigns the pod to the node, once all its claims are bound.
+fn assign(context: &Context<'_>, pod: &Value, node_name: &str) {
+    let claims_are_bound = storage::reserve(context, pod, node_name);
+    if !claims_are_bound {
+        // Its volumes are being provisioned. That change starts another round.
+        return;
+    }
+
+    context.update(pod, |pod| {
+        pod["spec"]["nodeName"] = node_name.into();
+        set_condition(pod, "PodScheduled", "True", "", "");
+    });
+    let message = format!(
+        "Successfully assigned {}/{} to {node_name}",
+        text(pod, "/metadata/namespace"),
+        text(pod, "/metadata/name")
+    );
+    events::record_event(context.store, pod, Level::Normal, "Scheduled", &message, SCHEDULER_NAME);
+}
+
+fn mark_unschedulable(context: &Context<'_>, pod: &Value, message: &str) {
+    context
+        .update(pod, |pod| set_condition(pod, "PodScheduled", "False", "Unschedulable", message));
+    let reason = "FailedScheduling";
+    events::record_event_once(context.store, pod, Level::Warning, reason, message, SCHEDULER_NAME);
+}
+
+/// Returns the name of the best node for the pod, or a message that says why no node fits.
 fn place(context: &Context<'_>, pod: &Value, nodes: &[Arc<Value>]) -> Result<String, String> {
     let claims = storage::claims(context, pod)?;
-    let others: Vec<Arc<Value>> = context
+    let other_pods: Vec<Arc<Value>> = context
         .store
         .list("Pod", None)
         .into_iter()
-        .filter(|other| {
-            !pods::is_finished(other) && other["metadata"]["uid"] != pod["metadata"]["uid"]
-        })
-        .map(|other| assumed(context, other))
+        .filter(|other| other["metadata"]["uid"] != pod["metadata"]["uid"])
+        .filter(|other| !pods::is_finished(other))
+        .map(|other| with_assumed_node(context, other))
         .collect();
-    let world = affinity::World {
-        nodes,
-        pods: &others,
-        namespaces: &context.store.list("Namespace", None),
-    };
-    let mut reasons: BTreeMap<String, usize> = BTreeMap::new();
-    let mut fits = Vec::new();
+    let namespaces = context.store.list("Namespace", None);
+    let cluster = affinity::World { nodes, pods: &other_pods, namespaces: &namespaces };
+
+    let mut rejections: BTreeMap<String, usize> = BTreeMap::new();
+    let mut feasible = Vec::new();
     for node in nodes {
-        match filter(pod, node)
+        let rejection = filter(pod, node)
             .or_else(|| storage::filter(context, &claims, node))
-            .or_else(|| affinity::filter(pod, node, &world))
-        {
-            Some(reason) => *reasons.entry(reason).or_default() += 1,
-            None => fits.push(node),
+            .or_else(|| affinity::filter(pod, node, &cluster));
+        match rejection {
+            Some(reason) => *rejections.entry(reason).or_default() += 1,
+            None => feasible.push(node),
         }
     }
-    let name = |node: &Value| text(node, "/metadata/name").to_owned();
-    let here = |node: &Value| {
-        others
-            .iter()
-            .filter(|other| text(other, "/spec/nodeName") == text(node, "/metadata/name"))
-            .count()
-    };
-    let kin = |node: &Value| {
-        let owner = json::controller(pod).map(|owner| owner["uid"].clone());
-        let same = |other: &&Arc<Value>| {
-            owner.is_some() && json::controller(other).map(|owner| owner["uid"].clone()) == owner
-        };
-        others
-            .iter()
-            .filter(same)
-            .filter(|other| text(other, "/spec/nodeName") == text(node, "/metadata/name"))
-            .count()
-    };
-    let best = fits.into_iter().max_by_key(|node| {
-        let score = affinity::preference(pod, node, &world);
-        (
-            score,
-            std::cmp::Reverse(kin(node)),
-            std::cmp::Reverse(here(node)),
-            std::cmp::Reverse(name(node)),
-        )
-    });
-    best.map(|node| name(node)).ok_or_else(|| {
-        let listed: Vec<String> =
-            reasons.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
-        let (all, listed) = (nodes.len(), listed.join(", "));
-        format!(
-            "{listed}. preemption: 0/{all} nodes are available: {all} Preemption is not helpful \
-             for scheduling."
-        )
-    })
+
+    match feasible.into_iter().max_by_key(|node| rank(pod, node, &cluster)) {
+        Some(best) => Ok(text(best, "/metadata/name").to_owned()),
+        None => Err(describe_rejections(&rejections, nodes.len())),
+    }
 }
 
-/// The pod as if it were already where its volumes are being made.
-fn assumed(context: &Context<'_>, pod: Arc<Value>) -> Arc<Value> {
+/// Orders the nodes that fit a pod: the greatest is chosen. The fields are compared from top to
+/// bottom.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct NodeRank {
+    score: i64,
+    /// The number of pods on the node that have the same controller as the new pod.
+    siblings: Reverse<usize>,
+    /// The number of all pods on the node.
+    pods: Reverse<usize>,
+    name: Reverse<String>,
+}
+
+fn rank(pod: &Value, node: &Value, cluster: &affinity::World<'_>) -> NodeRank {
+    let name = text(node, "/metadata/name");
+    let pods_on_node: Vec<&Arc<Value>> =
+        cluster.pods.iter().filter(|other| text(other, "/spec/nodeName") == name).collect();
+    let siblings = pods_on_node.iter().filter(|other| have_same_controller(pod, other)).count();
+
+    NodeRank {
+        score: affinity::preference(pod, node, cluster),
+        siblings: Reverse(siblings),
+        pods: Reverse(pods_on_node.len()),
+        name: Reverse(name.to_owned()),
+    }
+}
+
+fn have_same_controller(pod: &Value, other: &Value) -> bool {
+    match (json::controller(pod), json::controller(other)) {
+        (Some(owner), Some(other_owner)) => owner["uid"] == other_owner["uid"],
+        _ => false,
+    }
+}
+
+/// Lists each reason with the number of nodes that it ruled out, in kube-scheduler's words.
+fn describe_rejections(rejections: &BTreeMap<String, usize>, total: usize) -> String {
+    let reasons: Vec<String> =
+        rejections.iter().map(|(reason, count)| format!("{count} {reason}")).collect();
+    format!(
+        "{}. preemption: 0/{total} nodes are available: {total} Preemption is not helpful for \
+         scheduling.",
+        reasons.join(", ")
+    )
+}
+
+/// If the pod's volumes are still being provisioned for a node, returns the pod as if it were
+/// already on that node.
+fn with_assumed_node(context: &Context<'_>, pod: Arc<Value>) -> Arc<Value> {
     match storage::promised(context, &pod) {
-        Some(storage::Promise { node, is_kept: false }) => {
-            let mut there = Value::clone(&pod);
-            there["spec"]["nodeName"] = node.into();
-            Arc::new(there)
+        Some(reservation) if !reservation.is_kept => {
+            let mut assumed = Value::clone(&pod);
+            assumed["spec"]["nodeName"] = reservation.node.into();
+            Arc::new(assumed)
         }
         _ => pod,
     }
 }
 
-/// Why the node itself does not take the pod: it is not schedulable or not selected, or its taints
-/// are not borne.
+/// Returns the reason why the node itself rejects the pod: it is cordoned, has a taint that the
+/// pod does not tolerate, or is not selected by the pod. Returns `None` if it accepts the pod.
 pub(super) fn filter(pod: &Value, node: &Value) -> Option<String> {
-    let unschedulable =
-        json!({ "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule" });
-    if node["spec"]["unschedulable"] == true && taint::tolerates(pod, &unschedulable).is_none() {
+    let cordon = json!({ "key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule" });
+    if node["spec"]["unschedulable"] == true && taint::tolerates(pod, &cordon).is_none() {
         return Some("node(s) were unschedulable".into());
     }
-    for taint in
-        list(node, "/spec/taints").iter().filter(|taint| taint["effect"] != "PreferNoSchedule")
-    {
-        if taint::tolerates(pod, taint).is_none() {
+
+    for taint in list(node, "/spec/taints") {
+        if taint["effect"] != "PreferNoSchedule" && taint::tolerates(pod, taint).is_none() {
             return Some(format!(
                 "node(s) had untolerated taint {{{}: {}}}",
                 text(taint, "/key"),
@@ -166,10 +176,12 @@ pub(super) fn filter(pod: &Value, node: &Value) -> Option<String> {
             ));
         }
     }
-    let selected = selector::holds(map(pod, "/spec/nodeSelector"), labels(node));
-    let required =
-        pod.pointer("/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution");
-    if !selected || !required.is_none_or(|required| node_matches(required, node)) {
+
+    let matches_selector = selector::holds(map(pod, "/spec/nodeSelector"), labels(node));
+    let matches_affinity = pod
+        .pointer("/spec/affinity/nodeAffinity/requiredDuringSchedulingIgnoredDuringExecution")
+        .is_none_or(|required| node_matches(required, node));
+    if !matches_selector || !matches_affinity {
         return Some("node(s) didn't match Pod's node affinity/selector".into());
     }
     None

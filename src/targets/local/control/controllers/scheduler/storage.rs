@@ -1,5 +1,5 @@
-//! The claims of a pod as the scheduler sees them: which nodes their volumes allow, and which are
-//! still to be made.
+//! The scheduler's checks of a pod's claims: which nodes their volumes allow, and which volumes
+//! still have to be provisioned.
 
 use super::super::{
     super::{
@@ -13,124 +13,139 @@ use super::super::{
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// The pod's claims, or what stands in the way before any node is looked at.
+const VOLUME_AFFINITY_CONFLICT: &str = "node(s) didn't match PersistentVolume's node affinity";
+
+/// Returns the pod's claims, or the reason why they keep the pod off every node. Creates the
+/// claims of `ephemeral` volumes on the way.
 pub(super) fn claims(context: &Context<'_>, pod: &Value) -> Result<Vec<Arc<Value>>, String> {
-    let namespace = text(pod, "/metadata/namespace");
-    let mut found = Vec::new();
+    let mut pod_claims = Vec::new();
     for volume in list(pod, "/spec/volumes") {
         let Some(name) = pods::claim_name(pod, volume) else { continue };
         if json::has(volume, "/ephemeral") {
-            make_ephemeral(context, pod, volume, &name);
+            create_ephemeral_claim(context, pod, volume, &name);
         }
-        let Some(claim) = context.store.get(&key_of("PersistentVolumeClaim", namespace, &name))
-        else {
-            return Err(format!("persistentvolumeclaim {name:?} not found."));
-        };
-        if json::has(&claim, "/metadata/deletionTimestamp") {
-            return Err(format!("persistentvolumeclaim {name:?} is being deleted."));
-        }
-        if list(&claim, "/spec/accessModes").iter().any(|mode| mode == "ReadWriteOncePod")
-            && taken(context, pod, &name)
-        {
-            return Err("node has pod using PersistentVolumeClaim with the same name and \
-                        ReadWriteOncePod access mode."
-                .into());
-        }
-        if claim["status"]["phase"] != "Bound" && !claims::waits_for_consumer(context, &claim) {
-            return Err("pod has unbound immediate PersistentVolumeClaims.".into());
-        }
-        found.push(claim);
+        pod_claims.push(usable_claim(context, pod, &name)?);
     }
-    Ok(found)
+    Ok(pod_claims)
 }
 
-/// Why the claims' volumes cannot be used on the node.
+/// Returns the claim of this name, or the reason why the pod cannot use it.
+fn usable_claim(context: &Context<'_>, pod: &Value, name: &str) -> Result<Arc<Value>, String> {
+    let Some(claim) = get_claim(context, pod, name) else {
+        return Err(format!("persistentvolumeclaim {name:?} not found."));
+    };
+    if json::has(&claim, "/metadata/deletionTimestamp") {
+        return Err(format!("persistentvolumeclaim {name:?} is being deleted."));
+    }
+
+    let modes = list(&claim, "/spec/accessModes");
+    let is_exclusive = modes.iter().any(|mode| mode == "ReadWriteOncePod");
+    if is_exclusive && is_used_by_another_pod(context, pod, name) {
+        let reason = "node has pod using PersistentVolumeClaim with the same name and \
+                      ReadWriteOncePod access mode.";
+        return Err(reason.into());
+    }
+
+    if !is_bound(&claim) && !claims::waits_for_consumer(context, &claim) {
+        return Err("pod has unbound immediate PersistentVolumeClaims.".into());
+    }
+    Ok(claim)
+}
+
+/// Returns the reason why one of the claims cannot be used on the node, or `None` if all can.
 pub(super) fn filter(context: &Context<'_>, claims: &[Arc<Value>], node: &Value) -> Option<String> {
-    claims.iter().find_map(|claim| {
-        if claim["status"]["phase"] == "Bound" {
-            let volume = context.store.get(&key_of(
-                "PersistentVolume",
-                "",
-                text(claim, "/spec/volumeName"),
-            ))?;
-            let fits = volume_is_for(&volume, node);
-            return (!fits).then(|| "node(s) didn't match PersistentVolume's node affinity".into());
-        }
-        let selected = text(claim, SELECTED_NODE);
-        if !selected.is_empty() && selected != text(node, "/metadata/name") {
-            return Some("node(s) didn't match PersistentVolume's node affinity".into());
-        }
-        (!claims::can_be_made(context, claim, node))
-            .then(|| "node(s) didn't find available persistent volumes to bind".into())
-    })
+    claims.iter().find_map(|claim| node_conflict(context, claim, node)).map(str::to_owned)
 }
 
-/// Asks for the volumes that are made for their first consumer; whether all are there.
-pub(super) fn reserve(context: &Context<'_>, pod: &Value, node: &str) -> bool {
-    // One that has gone since the node was chosen: the pod waits for it, and gets an event in the
+fn node_conflict(context: &Context<'_>, claim: &Value, node: &Value) -> Option<&'static str> {
+    if is_bound(claim) {
+        let volume_key = key_of("PersistentVolume", "", text(claim, "/spec/volumeName"));
+        let volume = context.store.get(&volume_key)?;
+        return if volume_is_for(&volume, node) { None } else { Some(VOLUME_AFFINITY_CONFLICT) };
+    }
+
+    let selected_node = text(claim, SELECTED_NODE);
+    if !selected_node.is_empty() && selected_node != text(node, "/metadata/name") {
+        return Some(VOLUME_AFFINITY_CONFLICT);
+    }
+    if !claims::can_be_made(context, claim, node) {
+        return Some("node(s) didn't find available persistent volumes to bind");
+    }
+    None
+}
+
+/// Annotates the pod's unbound claims with the chosen node, so that they get their volumes.
+/// Returns whether all claims are already bound.
+pub(super) fn reserve(context: &Context<'_>, pod: &Value, node_name: &str) -> bool {
+    // If a claim has gone since the node was chosen, the pod waits for it and gets an event in the
     // next round.
-    let Ok(claims) = claims(context, pod) else { return false };
-    let mut all = true;
-    for claim in claims.iter().filter(|claim| claim["status"]["phase"] != "Bound") {
-        all = false;
-        if text(claim, SELECTED_NODE).is_empty() {
-            context.update(claim, |claim| json::set(claim, SELECTED_NODE, node.into()));
+    let Ok(pod_claims) = claims(context, pod) else { return false };
+
+    for claim in &pod_claims {
+        if !is_bound(claim) && text(claim, SELECTED_NODE).is_empty() {
+            context.update(claim, |claim| json::set(claim, SELECTED_NODE, node_name.into()));
         }
     }
-    all
+    pod_claims.iter().all(|claim| is_bound(claim))
 }
 
-/// Where the volumes of a pod without a node are made.
+/// The node for which the volumes of an unscheduled pod are provisioned.
 pub(super) struct Promise {
     pub(super) node: String,
-    /// All of them are there.
+    /// Whether all claims of the pod are bound.
     pub(super) is_kept: bool,
 }
 
-/// The node that was chosen for a pod which is not there yet.
+/// Returns the node that was chosen for the pod's claims. Returns `None` if none was chosen, or if
+/// the pod is already scheduled.
 pub(super) fn promised(context: &Context<'_>, pod: &Value) -> Option<Promise> {
     if !text(pod, "/spec/nodeName").is_empty() {
         return None;
     }
-    let claims: Vec<Arc<Value>> = list(pod, "/spec/volumes")
+
+    let pod_claims: Vec<Arc<Value>> = list(pod, "/spec/volumes")
         .iter()
         .filter_map(|volume| pods::claim_name(pod, volume))
-        .filter_map(|name| {
-            context.store.get(&key_of(
-                "PersistentVolumeClaim",
-                text(pod, "/metadata/namespace"),
-                &name,
-            ))
-        })
+        .filter_map(|name| get_claim(context, pod, &name))
         .collect();
-    let node = claims
-        .iter()
-        .map(|claim| text(claim, SELECTED_NODE))
-        .find(|node| !node.is_empty())?
-        .to_owned();
-    Some(Promise { node, is_kept: claims.iter().all(|claim| claim["status"]["phase"] == "Bound") })
+    let node =
+        pod_claims.iter().map(|claim| text(claim, SELECTED_NODE)).find(|node| !node.is_empty())?;
+    Some(Promise { node: node.to_owned(), is_kept: pod_claims.iter().all(|claim| is_bound(claim)) })
 }
 
-/// Makes the claim of an `ephemeral` volume, which lives with its pod.
-fn make_ephemeral(context: &Context<'_>, pod: &Value, volume: &Value, name: &str) {
+/// Creates the claim of an `ephemeral` volume. The pod owns it, so it is deleted with the pod.
+fn create_ephemeral_claim(context: &Context<'_>, pod: &Value, volume: &Value, name: &str) {
     let template = &volume["ephemeral"]["volumeClaimTemplate"];
     let claim = json!({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim",
-        "metadata": { "name": name, "namespace": pod["metadata"]["namespace"], "ownerReferences": json::owner_reference(pod),
-            "labels": template["metadata"]["labels"] },
+        "apiVersion": "v1",
+        "kind": "PersistentVolumeClaim",
+        "metadata": {
+            "name": name,
+            "namespace": pod["metadata"]["namespace"],
+            "ownerReferences": json::owner_reference(pod),
+            "labels": template["metadata"]["labels"]
+        },
         "spec": template["spec"]
     });
-    // It is there already at every look but the first.
+    // The claim already exists on every call but the first.
     drop(claims::admit(context.store, claim));
 }
 
-fn taken(context: &Context<'_>, pod: &Value, claim: &str) -> bool {
-    context.store.list("Pod", Some(text(pod, "/metadata/namespace"))).iter().any(|other| {
-        other["metadata"]["uid"] != pod["metadata"]["uid"]
-            && !pods::is_finished(other)
-            && !text(other, "/spec/nodeName").is_empty()
-            && list(other, "/spec/volumes")
-                .iter()
-                .any(|volume| text(volume, "/persistentVolumeClaim/claimName") == claim)
-    })
+/// Whether another pod that is scheduled and has not finished uses the claim.
+fn is_used_by_another_pod(context: &Context<'_>, pod: &Value, claim_name: &str) -> bool {
+    let namespace_pods = context.store.list("Pod", Some(text(pod, "/metadata/namespace")));
+    namespace_pods
+        .iter()
+        .filter(|other| other["metadata"]["uid"] != pod["metadata"]["uid"])
+        .filter(|other| !pods::is_finished(other) && !text(other, "/spec/nodeName").is_empty())
+        .flat_map(|other| list(other, "/spec/volumes"))
+        .any(|volume| text(volume, "/persistentVolumeClaim/claimName") == claim_name)
+}
+
+fn get_claim(context: &Context<'_>, pod: &Value, name: &str) -> Option<Arc<Value>> {
+    context.store.get(&key_of("PersistentVolumeClaim", text(pod, "/metadata/namespace"), name))
+}
+
+fn is_bound(claim: &Value) -> bool {
+    claim["status"]["phase"] == "Bound"
 }

@@ -1,5 +1,5 @@
-//! Where the container of a Compose service differs from that of a pod: its files, its restart
-//! policy and the order of its start.
+//! Makes the container of a Compose service behave as in Docker where that differs from a pod: its
+//! restart policy, its start order and the files that it keeps across restarts.
 
 use super::super::{
     super::{
@@ -10,7 +10,10 @@ use super::super::{
 };
 use crate::{
     base::wait::{Look, TimedOut, Until},
-    manifest::compose::{CONTAINER_LAYER, SERVICE},
+    manifest::{
+        ObjectKey,
+        compose::{CONTAINER_LAYER, SERVICE},
+    },
     targets::status::ContainerStatus,
 };
 use serde_json::Value;
@@ -22,76 +25,80 @@ use std::{
     time::Duration,
 };
 
-/// After this time a service starts without the one that it depends on.
-const DEPENDENCIES: Duration = Duration::from_secs(20);
+/// After this time a service starts without the services that it depends on.
+const DEPENDENCY_TIMEOUT: Duration = Duration::from_secs(20);
 /// After this time a service starts although removed containers still run.
-const REMOVAL: Duration = Duration::from_mins(10);
+const REMOVAL_TIMEOUT: Duration = Duration::from_mins(10);
 
 impl Worker {
-    /// Whether the restart policy leaves the container stopped after this exit.
+    /// Whether the container stays stopped after this exit.
     ///
-    /// A failure is retried under any policy. Only so can a run tell a crash loop from a race at
-    /// the start, and read the data afterwards.
+    /// Unlike in Docker, a failure is retried under any restart policy. Otherwise a run could not
+    /// distinguish a crash loop from a race at startup, nor read the data afterwards.
     pub(super) fn policy_leaves_stopped(&self, exit_code: i32) -> bool {
         exit_code == 0 && self.docker_leaves_stopped(exit_code)
     }
 
+    /// Whether Docker would leave the container stopped after this exit.
     pub(super) fn docker_leaves_stopped(&self, exit_code: i32) -> bool {
         self.life.as_ref().is_some_and(|life| !life.restart.follows(exit_code))
     }
 
-    /// Waits until each service of `depends_on` that is deployed has started, or cannot.
+    /// Waits until each deployed service in `depends_on` has started, or cannot start.
     pub(super) async fn await_dependencies(&self) {
         let Some(life) = &self.life else { return };
         self.await_removals().await;
 
         let poll = || async {
-            let awaited = life.depends_on.keys().find(|service| !self.has_started(service));
-            Ok::<_, TimedOut>(awaited.map_or(Look::Ready(()), |service| {
-                Look::NotYet(format!("{service} has not started"))
-            }))
+            match life.depends_on.keys().find(|service| !self.has_started(service)) {
+                Some(service) => Ok(Look::NotYet(format!("{service} has not started"))),
+                None => Ok::<_, TimedOut>(Look::Ready(())),
+            }
         };
-        if let Err(late) =
-            Until::within(DEPENDENCIES).met(format!("the dependencies of {}", self.key), poll).await
-        {
+        let description = format!("the dependencies of {}", self.key);
+        if let Err(late) = Until::within(DEPENDENCY_TIMEOUT).met(description, poll).await {
             tracing::warn!(%late, "a service starts without its dependencies");
         }
     }
 
-    /// Waits as `up` does for the end of `down`.
+    /// Waits until the containers that `docker compose down` removes are gone, as the `up` that
+    /// follows it would.
     async fn await_removals(&self) {
         let poll = || async {
-            let left = self
-                .cluster
-                .removals
-                .pods()
-                .into_iter()
-                .find(|pod| *pod != self.key && self.cluster.store.get(pod).is_some());
-            Ok::<_, TimedOut>(
-                left.map_or(Look::Ready(()), |pod| Look::NotYet(format!("{pod} is still there"))),
-            )
+            match self.pod_being_removed() {
+                Some(pod) => Ok(Look::NotYet(format!("{pod} is still there"))),
+                None => Ok::<_, TimedOut>(Look::Ready(())),
+            }
         };
-        if let Err(late) = Until::within(REMOVAL)
-            .met(format!("the removed containers to go before {}", self.key), poll)
-            .await
-        {
+        let description = format!("the removed containers to go before {}", self.key);
+        if let Err(late) = Until::within(REMOVAL_TIMEOUT).met(description, poll).await {
             tracing::warn!(%late, "a service starts beside removed containers");
         }
     }
 
-    fn has_started(&self, service: &str) -> bool {
-        let is_of_service =
-            |object: &Value| labels(object).get(SERVICE).is_some_and(|name| name == service);
-        let all = |kind| self.cluster.store.list(kind, Some(&self.key.namespace));
-        if !all("Deployment")
-            .iter()
-            .any(|deployment| is_of_service(deployment) && deployment["spec"]["replicas"] != 0)
-        {
-            return true;
-        }
-        all("Pod").iter().any(|pod| is_of_service(pod) && self.is_past_its_start(pod))
+    /// Returns another pod that is being removed and still exists.
+    fn pod_being_removed(&self) -> Option<ObjectKey> {
+        let removed = self.cluster.removals.pods();
+        removed.into_iter().find(|pod| *pod != self.key && self.cluster.store.get(pod).is_some())
     }
 
+    /// Whether a pod of the service is past its start. A service that is not deployed counts as
+    /// started.
+    fn has_started(&self, service: &str) -> bool {
+        let namespace = Some(self.key.namespace.as_str());
+        let deployments = self.cluster.store.list("Deployment", namespace);
+        let is_deployed = deployments.iter().any(|deployment| {
+            belongs_to_service(deployment, service) && deployment["spec"]["replicas"] != 0
+        });
+        if !is_deployed {
+            return true;
+        }
+
+        let pods = self.cluster.store.list("Pod", namespace);
+        pods.iter().any(|pod| belongs_to_service(pod, service) && self.is_past_its_start(pod))
+    }
+
+    /// Whether the pod's container runs and is reachable by name, has run before, or cannot start.
     fn is_past_its_start(&self, pod: &Value) -> bool {
         let status = ContainerStatus::only(pod);
         if status.is_running() {
@@ -99,62 +106,69 @@ impl Worker {
                 .parse()
                 .is_ok_and(|address| self.cluster.network.has_service_name(address));
         }
-        !status.id.is_empty()
-            || ContainerStatus::all(pod).any(|status| status.obstacle(true, 0).is_some())
+
+        let has_run = !status.id.is_empty();
+        has_run || ContainerStatus::all(pod).any(|status| status.obstacle(true, 0).is_some())
     }
 
-    /// Lets a container keep its files from start to start, but for those on a tmpfs.
+    /// Lets a container keep its files across restarts, except for those on a tmpfs.
     pub(super) fn keep_files(&self, spec: &mut ContainerSpec, restarts: u32) -> io::Result<()> {
         let Some(life) = &self.life else { return Ok(()) };
-        spec.root.kept = Some(storage::directory(&self.own_files(), 0o755)?);
+        spec.root.kept = Some(storage::directory(&self.own_files_directory(), 0o755)?);
 
-        for (number, target) in life.tmpfs.iter().map(Path::new).enumerate() {
-            let source = storage::directory(
-                &format!("{}/.tmpfs/{restarts}-{number}", self.directory()),
-                0o1777,
-            )?;
+        for (index, target) in life.tmpfs.iter().map(Path::new).enumerate() {
+            let name = format!("{}/.tmpfs/{restarts}-{index}", self.directory());
+            let source = storage::directory(&name, 0o1777)?;
             spec.mounts.retain(|mount| mount.target != target);
             spec.mounts.push(Mount { source, target: target.to_owned(), read_only: false });
         }
         spec.mounts.sort_by_key(|mount| mount.target.components().count());
 
-        for mount in spec.mounts.iter().filter(|mount| {
-            life.root_folders.iter().any(|target| mount.target == Path::new(target))
-        }) {
-            close_if_new(&mount.source)?;
+        for mount in &spec.mounts {
+            if life.root_folders.iter().any(|target| mount.target == Path::new(target)) {
+                restrict_if_new(&mount.source)?;
+            }
         }
         Ok(())
     }
 
-    /// Removes what a new container would lack. Its volumes stay, the anonymous ones too.
+    /// Removes the files that a recreated container would not have. Its volumes stay, including
+    /// the anonymous ones.
     pub(super) async fn remove_own_files(&self) -> io::Result<()> {
-        let files = self.own_files();
+        let own_files = self.own_files_directory();
         let layer = self
             .volumes
             .get()
             .and_then(|volumes| volumes.get(CONTAINER_LAYER))
             .map(|volume| volume.path.clone());
-        let removed = tokio::task::spawn_blocking(move || {
-            storage::remove(&files)?;
-            layer.map_or(Ok(()), |layer| empty(&layer))
+
+        let removal = tokio::task::spawn_blocking(move || {
+            storage::remove(&own_files)?;
+            layer.map_or(Ok(()), |layer| remove_contents(&layer))
         });
-        removed.await.map_err(io::Error::other)?
+        removal.await.map_err(io::Error::other)?
     }
 
-    /// No volume has a name that starts with a dot.
-    fn own_files(&self) -> String {
+    /// Returns the storage name of the directory for files written outside of volumes. It cannot
+    /// collide with a volume, because no volume's name starts with a dot.
+    fn own_files_directory(&self) -> String {
         format!("{}/.files", self.directory())
     }
 }
 
-/// A new volume is open to all users here, and a folder that Docker creates only to root.
-fn close_if_new(folder: &Path) -> io::Result<()> {
+fn belongs_to_service(object: &Value, service: &str) -> bool {
+    labels(object).get(SERVICE).is_some_and(|name| name == service)
+}
+
+/// Makes a new, empty folder writable only by root, like a folder that Docker creates. A new volume
+/// here is writable by all users.
+fn restrict_if_new(folder: &Path) -> io::Result<()> {
     let metadata = fs::metadata(folder)?;
     let is_new = metadata.is_dir() && metadata.uid() == 0 && fs::read_dir(folder)?.next().is_none();
     if is_new { fs::set_permissions(folder, Permissions::from_mode(0o755)) } else { Ok(()) }
 }
 
-fn empty(folder: &Path) -> io::Result<()> {
+fn remove_contents(folder: &Path) -> io::Result<()> {
     for entry in fs::read_dir(folder)? {
         let entry = entry?;
         if entry.file_type()?.is_dir() {

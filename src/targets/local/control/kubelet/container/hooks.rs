@@ -1,4 +1,4 @@
-//! `postStart` and `preStop`.
+//! Runs the lifecycle hooks of a container: `postStart` and `preStop`.
 
 use super::super::{
     super::{
@@ -13,53 +13,58 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 impl Worker {
-    /// Runs `postStart`; what went wrong, if something did.
+    /// Runs the `postStart` hook, if there is one. Returns the error message if the hook failed.
     pub(super) async fn post_start(&self, spec: &Value, running: &Running) -> Option<String> {
         let hook = spec.pointer("/lifecycle/postStart")?;
         tokio::select! {
-            why = run(hook, running, None) => why.map(|why| format!("PostStartHook failed: {why}")),
-            // It ended before its hook; that is reported as its end.
+            result = run_hook(hook, running, None) => {
+                result.err().map(|error| format!("PostStartHook failed: {error}"))
+            }
+            // The container exited before its hook did. That is reported as an ordinary exit.
             _ = running.wait() => None,
         }
     }
 
-    /// Runs `preStop`, at most until the deadline.
+    /// Runs the `preStop` hook, if there is one, at most until the deadline.
     pub(super) async fn pre_stop(&self, spec: &Value, running: &Running, deadline: Instant) {
-        let left = deadline.saturating_duration_since(Instant::now());
-        if left.is_zero() {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        if remaining.is_zero() {
             return;
         }
-        if let Some(hook) = spec.pointer("/lifecycle/preStop")
-            && let Some(why) = run(hook, running, Some(left)).await
-        {
-            self.warn_of_container(
-                spec,
-                "FailedPreStopHook",
-                &format!("PreStopHook failed: {why}"),
-            );
+
+        let Some(hook) = spec.pointer("/lifecycle/preStop") else { return };
+        if let Err(error) = run_hook(hook, running, Some(remaining)).await {
+            let message = format!("PreStopHook failed: {error}");
+            self.warn_of_container(spec, "FailedPreStopHook", &message);
         }
     }
 }
 
-async fn run(hook: &Value, running: &Running, limit: Option<Duration>) -> Option<String> {
+/// Runs a `sleep` or `exec` hook. Any other kind of hook succeeds without doing anything.
+async fn run_hook(
+    hook: &Value,
+    running: &Running,
+    time_limit: Option<Duration>,
+) -> Result<(), String> {
     if let Some(seconds) = number(hook, "/sleep/seconds") {
-        let time = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
-        pause(limit.map_or(time, |limit| time.min(limit))).await;
-        return None;
+        let duration = Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
+        pause(time_limit.map_or(duration, |limit| duration.min(limit))).await;
+        return Ok(());
     }
+
     let command = strings(hook, "/exec/command");
     if command.is_empty() {
-        return None;
+        return Ok(());
     }
-    match running.exec(&command, &[], &[], limit).await {
-        Ok(output) if output.code == 0 => None,
-        Ok(output) => Some(format!(
+    match running.exec(&command, &[], &[], time_limit).await {
+        Ok(output) if output.code == 0 => Ok(()),
+        Ok(output) => Err(format!(
             "command '{}' exited with {}: {}{}",
             command.join(" "),
             output.code,
             String::from_utf8_lossy(&output.stderr),
             String::from_utf8_lossy(&output.stdout)
         )),
-        Err(error) => Some(error.to_string()),
+        Err(error) => Err(error.to_string()),
     }
 }

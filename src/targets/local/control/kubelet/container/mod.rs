@@ -1,11 +1,14 @@
 //! One container of a pod: started, watched, ended, started again.
+//!
+//! In this module `spec` is the container's entry in the pod's manifest. Beside the restart policy,
+//! an [`Order`] from a scenario can keep a container stopped, start it or recreate it.
 
 mod docker;
 mod hooks;
 
 use super::{
     super::{
-        super::runtime::{Exit, Running, StartError},
+        super::runtime::{ContainerSpec, Exit, Running, Sandbox, StartError},
         clock,
         events::Level,
         json::{number, text},
@@ -15,151 +18,190 @@ use super::{
     pod::{Role, Stop, Worker},
     start,
     status::{Container, Ended, State},
+    watching::FailedProbe,
 };
 use crate::{
     base::wait::pause,
     targets::{
-        ContainerRef, Order,
+        ContainerRef, Order, Unsupported,
         status::{LEFT_STOPPED, RETRIED},
     },
 };
 use nix::sys::signal::Signal;
 use serde_json::Value;
-use std::time::{Duration, SystemTime};
+use std::{
+    future::pending,
+    io,
+    sync::{Arc, atomic::Ordering},
+    time::{Duration, SystemTime},
+};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The shortest time that a container gets to end after SIGTERM, as the kubelet's
+/// The shortest time that a container gets to exit after SIGTERM. This is the kubelet's
 /// `minimumGracePeriodInSeconds`.
-const LEAST_GRACE: Duration = Duration::from_secs(2);
+const MIN_GRACE_PERIOD: Duration = Duration::from_secs(2);
+/// The exit code of a container whose process could not be started.
+const START_ERROR_EXIT_CODE: i32 = 128;
 
-const MEMORY_POLL: Duration = Duration::from_millis(50);
-/// So long after its start a container is polled more often, because an init container may end
-/// within one interval.
-const YOUNG: Duration = Duration::from_millis(500);
+const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// For this long after its start, a container's memory is polled more often, because an init
+/// container may exit within one interval.
+const FAST_POLLING_PERIOD: Duration = Duration::from_millis(500);
+/// A container is killed after this many polls in a row above its memory limit. One is not enough,
+/// because a fork can distort a reading.
+const POLLS_ABOVE_LIMIT: u32 = 2;
 
 impl Worker {
-    /// Runs a container until its end, or its pod's, by the pod's restart policy.
+    /// Runs a container, and restarts it according to the restart policy, until it is finished or
+    /// its pod is stopped.
     pub(super) async fn container(&self, spec: &Value, role: Role, mut stop: Stop) {
         let name = text(spec, "/name");
         if let Some(Err(unsupported)) = self.images.get(name) {
-            let image = text(spec, "/image");
-            let words = format!("Failed to pull image {image:?}: no program stands for it here");
-            self.record_event_once(Level::Warning, "Failed", &words);
-            self.change(name, |status| {
-                status.state = State::Waiting {
-                    reason: "ErrImagePull".into(),
-                    message: unsupported.to_string(),
-                }
-            });
-            // Only the end of the pod ends this.
+            self.report_pull_error(spec, unsupported);
+            // The container stays in this state until the pod is stopped.
             drop(stop.wait_for(Option::is_some).await);
             return;
         }
-        let mut backoff = Backoff::default();
+
         let mut restarts = self.status_of(name, |status| status.restarts).unwrap_or(0);
-        let mut ended_at = None;
-        if self.status_of(name, |status| status.last.is_some()).unwrap_or(false) {
-            // It ran before its node lost power.
+        let ran_before_power_loss =
+            self.status_of(name, |status| status.last.is_some()).unwrap_or(false);
+        if ran_before_power_loss {
             restarts += 1;
         }
         if role == Role::Main && !self.await_first_start(name, &mut stop).await {
             return;
         }
+
+        let mut backoff = Backoff::default();
+        let mut last_exit_time = None;
         let mut is_left_stopped = false;
         while stop.borrow().is_none() {
-            if let Some(ended) = ended_at {
-                let restarts_again = if is_left_stopped {
+            if let Some(exited_at) = last_exit_time {
+                let may_restart = if is_left_stopped {
                     self.await_order_to_start(name, &mut stop).await
                 } else {
-                    self.await_restart(name, &mut backoff, ended, &mut stop).await
+                    self.await_restart(name, &mut backoff, exited_at, &mut stop).await
                 };
-                if !restarts_again {
+                if !may_restart {
                     return;
                 }
                 restarts += 1;
             }
-            let Some(mut ended) = self.once(spec, role, restarts, &mut stop).await else { return };
-            ended_at = Some(Instant::now());
-            let code = ended.code;
-            let is_by_itself = self.order_for(name).is_none() && stop.borrow().is_none();
-            is_left_stopped =
-                role == Role::Main && is_by_itself && self.policy_leaves_stopped(code);
-            if is_left_stopped {
-                ended.message = LEFT_STOPPED.to_owned();
-            } else if role == Role::Main
-                && is_by_itself
-                && ended.message.is_empty()
-                && self.docker_leaves_stopped(code)
-            {
-                ended.message = RETRIED.to_owned();
-            }
-            self.change(name, |status| {
-                status.state = State::Terminated(ended);
-                (status.ready, status.started) = (role == Role::Init && code == 0, false);
-            });
-            let again = match (role, text(&self.pod, "/spec/restartPolicy")) {
-                (Role::Sidecar, _) => true,
-                (Role::Init | Role::Main, "Never") => false,
-                (Role::Init, _) | (Role::Main, "OnFailure") => code != 0,
-                (Role::Main, _) => true,
+
+            let Some(termination) = self.run_once(spec, role, restarts, &mut stop).await else {
+                return;
             };
-            if !again {
+            last_exit_time = Some(Instant::now());
+            let exit_code = termination.code;
+            is_left_stopped = self.report_exit(name, role, termination, &stop);
+            if !self.should_restart(role, exit_code) {
                 return;
             }
         }
     }
 
-    /// Waits for the services that it depends on. A stop outlasts a reboot. `false` if the pod is
-    /// stopped meanwhile.
+    fn report_pull_error(&self, spec: &Value, unsupported: &Unsupported) {
+        let image = text(spec, "/image");
+        let message = format!("Failed to pull image {image:?}: no program stands for it here");
+        self.record_event_once(Level::Warning, "Failed", &message);
+
+        let state =
+            State::Waiting { reason: "ErrImagePull".into(), message: unsupported.to_string() };
+        self.change(text(spec, "/name"), |status| status.state = state);
+    }
+
+    /// Reports the container as terminated. Returns whether its Compose restart policy leaves it
+    /// stopped.
+    fn report_exit(&self, name: &str, role: Role, mut termination: Ended, stop: &Stop) -> bool {
+        let exit_code = termination.code;
+        let exited_by_itself = self.order_for(name).is_none() && stop.borrow().is_none();
+        let policy_applies = role == Role::Main && exited_by_itself;
+        let is_left_stopped = policy_applies && self.policy_leaves_stopped(exit_code);
+
+        if is_left_stopped {
+            termination.message = LEFT_STOPPED.to_owned();
+        } else if policy_applies
+            && termination.message.is_empty()
+            && self.docker_leaves_stopped(exit_code)
+        {
+            termination.message = RETRIED.to_owned();
+        }
+
+        self.change(name, |status| {
+            status.state = State::Terminated(termination);
+            status.ready = role == Role::Init && exit_code == 0;
+            status.started = false;
+        });
+        is_left_stopped
+    }
+
+    /// Whether the pod's `restartPolicy` restarts a container after this exit.
+    fn should_restart(&self, role: Role, exit_code: i32) -> bool {
+        match (role, text(&self.pod, "/spec/restartPolicy")) {
+            (Role::Sidecar, _) => true,
+            (Role::Init | Role::Main, "Never") => false,
+            (Role::Init, _) | (Role::Main, "OnFailure") => exit_code != 0,
+            (Role::Main, _) => true,
+        }
+    }
+
+    /// Waits for the services that the container depends on. If the container was ordered to stop,
+    /// also waits for the order to start, because a stop outlasts a reboot. Returns `false` if the
+    /// pod is stopped meanwhile.
     async fn await_first_start(&self, name: &str, stop: &mut Stop) -> bool {
         tokio::select! {
             biased;
             () = self.await_dependencies() => {}
             _ = stop.wait_for(Option::is_some) => return false,
         }
-        self.order_for(name).is_none() || self.await_order_to_start(name, stop).await
+
+        if self.order_for(name).is_none() {
+            return true;
+        }
+        self.await_order_to_start(name, stop).await
     }
 
-    /// Waits for the end of the back-off, unless there is an order for the container; `false` if
-    /// the pod is stopped meanwhile.
+    /// Waits for the end of the back-off, or follows an order for the container if one arrives
+    /// first. Returns `false` if the pod is stopped meanwhile.
     async fn await_restart(
         &self,
         name: &str,
         backoff: &mut Backoff,
-        ended: Instant,
+        exited_at: Instant,
         stop: &mut Stop,
     ) -> bool {
-        let container = self.reference(name);
+        let container = self.container_ref(name);
         let mut orders = self.cluster.orders.subscribe();
         tokio::select! {
             biased;
-            _ = orders.wait_for(|all| all.contains_key(&container)) => {}
-            goes_on = self.back_off(name, backoff, ended, stop) => {
-                backoff.restarted(ended);
-                return goes_on;
+            _ = orders.wait_for(|orders| orders.contains_key(&container)) => {}
+            may_restart = self.back_off(name, backoff, exited_at, stop) => {
+                backoff.restarted(exited_at);
+                return may_restart;
             }
         }
         self.await_order_to_start(name, stop).await
     }
 
-    /// Keeps the container stopped and off the network until it is told to start; `false` if the
-    /// pod is stopped meanwhile.
+    /// Keeps the container stopped and off the network until it is ordered to start. Returns
+    /// `false` if the pod is stopped meanwhile.
     async fn await_order_to_start(&self, name: &str, stop: &mut Stop) -> bool {
-        let container = self.reference(name);
+        let container = self.container_ref(name);
         let is_start = |order: &Order| *order != Order::Stop;
         if !self.order_for(name).as_ref().is_some_and(is_start) {
             self.set_reachable(false).await;
             let mut orders = self.cluster.orders.subscribe();
             tokio::select! {
-                _ = orders.wait_for(|all| all.get(&container).is_some_and(is_start)) => {}
+                _ = orders.wait_for(|orders| orders.get(&container).is_some_and(is_start)) => {}
                 _ = stop.wait_for(Option::is_some) => return false,
             }
             self.set_reachable(true).await;
         }
 
         let is_recreated = self.order_for(name) == Some(Order::Recreate);
-        self.cluster.orders.send_if_modified(|all| all.remove(&container).is_some());
+        self.cluster.orders.send_if_modified(|orders| orders.remove(&container).is_some());
         if is_recreated && let Err(error) = self.remove_own_files().await {
             self.cluster
                 .failed_order
@@ -178,10 +220,10 @@ impl Worker {
     }
 
     fn order_for(&self, name: &str) -> Option<Order> {
-        self.cluster.orders.borrow().get(&self.reference(name)).copied()
+        self.cluster.orders.borrow().get(&self.container_ref(name)).copied()
     }
 
-    fn reference(&self, name: &str) -> ContainerRef {
+    fn container_ref(&self, name: &str) -> ContainerRef {
         ContainerRef {
             namespace: self.key.namespace.clone(),
             pod: self.key.name.clone(),
@@ -189,37 +231,27 @@ impl Worker {
         }
     }
 
-    /// Waits as long as a container that keeps ending must; `false` where its pod is stopped
+    /// Waits out the back-off of a crash-looping container. Returns `false` if the pod is stopped
     /// meanwhile.
     async fn back_off(
         &self,
         name: &str,
         backoff: &Backoff,
-        ended: Instant,
+        exited_at: Instant,
         stop: &mut Stop,
     ) -> bool {
-        let ready = backoff.ready_at(ended);
+        let restart_at = backoff.ready_at(exited_at);
         let now = Instant::now();
-        if ready <= now {
+        if restart_at <= now {
             return true;
         }
-        let (wait, long) = (backoff.wait().as_secs(), self.long_name());
-        let wait =
-            if wait >= 60 { format!("{}m{}s", wait / 60, wait % 60) } else { format!("{wait}s") };
-        self.change(name, |status| {
-            let message = format!("back-off {wait} restarting failed container={name} pod={long}");
-            status.enter(State::Waiting { reason: "CrashLoopBackOff".into(), message });
-        });
-        self.record_event(
-            Level::Warning,
-            "BackOff",
-            &format!("Back-off restarting failed container {name} in pod {long}"),
-        );
+        self.report_crash_loop(name, backoff.wait());
+
         let wait = async {
-            // A part remains, because the container may be waiting for another pod.
-            pause((ready - now) / 4).await;
+            // A quarter is never skipped, because the container may be waiting for another pod.
+            pause((restart_at - now) / 4).await;
             if !self.cluster.skips_waits().back_offs {
-                pause(ready.saturating_duration_since(Instant::now())).await;
+                pause(restart_at.saturating_duration_since(Instant::now())).await;
             }
         };
         tokio::select! {
@@ -228,8 +260,26 @@ impl Worker {
         }
     }
 
-    /// How one start of a container ended; `None` where the pod was stopped before it could run.
-    async fn once(
+    fn report_crash_loop(&self, name: &str, wait: Duration) {
+        let pod = self.long_name();
+        let seconds = wait.as_secs();
+        let wait = if seconds >= 60 {
+            format!("{}m{}s", seconds / 60, seconds % 60)
+        } else {
+            format!("{seconds}s")
+        };
+
+        let message = format!("back-off {wait} restarting failed container={name} pod={pod}");
+        let state = State::Waiting { reason: "CrashLoopBackOff".into(), message };
+        self.change(name, |status| status.enter(state));
+
+        let event = format!("Back-off restarting failed container {name} in pod {pod}");
+        self.record_event(Level::Warning, "BackOff", &event);
+    }
+
+    /// Starts the container once and waits for its exit. Returns `None` if the pod was stopped
+    /// before the container could start.
+    async fn run_once(
         &self,
         spec: &Value,
         role: Role,
@@ -240,76 +290,94 @@ impl Worker {
         let id = format!("local://{}", random::uid().replace('-', ""));
         let running = match self.start(spec, role, restarts, stop).await? {
             Ok(running) => running,
-            Err(error) => {
-                let message = format!(
-                    "failed to create containerd task: failed to create shim task: OCI runtime \
-                     create failed: runc create failed: unable to start container process: \
-                     {error}: unknown"
-                );
-                self.record_event(Level::Warning, "Failed", &format!("Error: {message}"));
-                self.change(name, |status| (status.restarts, status.id) = (restarts, id.clone()));
-                let (started_at, finished_at) = (clock::at(SystemTime::UNIX_EPOCH), clock::now());
-                return Some(Ended {
-                    code: 128,
-                    reason: "StartError".into(),
-                    started_at,
-                    finished_at,
-                    id,
-                    message,
-                });
-            }
+            Err(error) => return Some(self.report_start_error(name, restarts, id, &error)),
         };
+
         let started_at = clock::at(running.started());
-        let reported = |status: &mut Container| {
+        let mark_running = |status: &mut Container| {
             status.enter(State::Running { started_at: started_at.clone() });
-            (status.restarts, status.id) = (restarts, id.clone());
-            (status.ready, status.started) = (false, false);
+            status.restarts = restarts;
+            status.id = id.clone();
+            status.ready = false;
+            status.started = false;
         };
         let exit = tokio::select! {
-            exit = self.accompany(spec, role, &running, stop, reported) => exit,
-            () = self.exceeds_memory_limit(&running) => {
+            exit = self.supervise(spec, role, &running, stop, mark_running) => exit,
+            () = self.until_above_memory_limit(&running) => {
                 self.signal(&running, Signal::SIGKILL);
                 Exit { out_of_memory: true, ..running.wait().await }
             }
         };
+
         self.runtime.ended(name);
         if let Err(error) = running.remove().await {
             tracing::warn!(%error, container = name, "a container was not removed");
         }
+
         let reason = match exit {
             Exit { out_of_memory: true, .. } => "OOMKilled",
             Exit { code: 0, .. } => "Completed",
             _ => "Error",
         };
-        let finished_at = clock::now();
         Some(Ended {
             code: exit.code,
             reason: reason.into(),
             started_at,
-            finished_at,
+            finished_at: clock::now(),
             id,
             message: String::new(),
         })
     }
 
-    /// Resolves when a container without a control group is above its limit in two polls, since a
-    /// fork can distort one.
-    async fn exceeds_memory_limit(&self, running: &Running) {
-        let Some(limit) = running.unenforced_memory_limit() else {
-            return std::future::pending().await;
-        };
-        let began = Instant::now();
-        let mut above = 0;
-        while above < 2 {
-            let is_urgent = above > 0 || began.elapsed() < YOUNG;
-            pause(if is_urgent { MEMORY_POLL / 10 } else { MEMORY_POLL }).await;
-            let running = running.clone();
-            let exceeds = tokio::task::spawn_blocking(move || running.exceeds(limit)).await;
-            above = if matches!(exceeds, Ok(true)) { above + 1 } else { 0 };
+    /// Reports a process that could not be started, in the words of containerd. Returns the
+    /// termination that stands for the failed start.
+    fn report_start_error(
+        &self,
+        name: &str,
+        restarts: u32,
+        id: String,
+        error: &StartError,
+    ) -> Ended {
+        let message = format!(
+            "failed to create containerd task: failed to create shim task: OCI runtime create \
+             failed: runc create failed: unable to start container process: {error}: unknown"
+        );
+        self.record_event(Level::Warning, "Failed", &format!("Error: {message}"));
+        self.change(name, |status| {
+            status.restarts = restarts;
+            status.id = id.clone();
+        });
+
+        Ended {
+            code: START_ERROR_EXIT_CODE,
+            reason: "StartError".into(),
+            started_at: clock::at(SystemTime::UNIX_EPOCH),
+            finished_at: clock::now(),
+            id,
+            message,
         }
     }
 
-    /// Makes the specification and the process; `None` where the pod is stopped before.
+    /// Resolves when the container exceeds a memory limit that no cgroup enforces.
+    async fn until_above_memory_limit(&self, running: &Running) {
+        let Some(limit) = running.unenforced_memory_limit() else {
+            return pending().await;
+        };
+
+        let began = Instant::now();
+        let mut polls_above = 0;
+        while polls_above < POLLS_ABOVE_LIMIT {
+            let is_urgent = polls_above > 0 || began.elapsed() < FAST_POLLING_PERIOD;
+            pause(if is_urgent { MEMORY_POLL_INTERVAL / 10 } else { MEMORY_POLL_INTERVAL }).await;
+
+            let running = running.clone();
+            let exceeds = tokio::task::spawn_blocking(move || running.exceeds(limit)).await;
+            polls_above = if matches!(exceeds, Ok(true)) { polls_above + 1 } else { 0 };
+        }
+    }
+
+    /// Starts the container's process. After a configuration error, such as a missing Secret, tries
+    /// again whenever the store changes. Returns `None` if the pod is stopped first.
     async fn start(
         &self,
         spec: &Value,
@@ -318,81 +386,31 @@ impl Worker {
         stop: &mut Stop,
     ) -> Option<Result<Running, StartError>> {
         let name = text(spec, "/name");
-        let mut changes = self.cluster.store.state_changes();
-        let (Some(Ok(image)), Some(sandbox), Some(volumes)) =
-            (self.images.get(name), self.sandbox.get(), self.volumes.get())
-        else {
-            return None;
-        };
-        let log = super::logs(&self.cluster.options.name)
+        let store = &self.cluster.store;
+        let cluster_name = &self.cluster.options.name;
+        let mut changes = store.state_changes();
+        let image = self.images.get(name)?.as_ref().ok()?;
+        let sandbox = self.sandbox.get()?;
+        let volumes = self.volumes.get()?;
+        let log = super::logs(cluster_name)
             .join(self.uid.as_str().unwrap_or_default())
             .join(format!("{name}.{restarts}.log"));
+
         loop {
             changes.mark_unchanged();
             let pod = self.live_pod()?;
-            match start::specification(
-                &self.cluster.store,
-                &self.cluster.options.name,
-                &pod,
-                spec,
-                image,
-                volumes,
-                log.clone(),
-            ) {
-                Ok(mut specification) => {
-                    if let Err(error) =
-                        super::alpine::adapt(&mut specification, &self.cluster.store, &pod, spec)
+            match start::specification(store, cluster_name, &pod, spec, image, volumes, log.clone())
+            {
+                Ok(mut process) => {
+                    if let Err(error) = self.adapt_process(&mut process, &pod, spec, role, restarts)
                     {
-                        return Some(Err(std::io::Error::other(format!(
-                            "copying BusyBox: {error}"
-                        ))
-                        .into()));
+                        return Some(Err(error.into()));
                     }
-                    if role == Role::Main
-                        && let Err(error) = self.keep_files(&mut specification, restarts)
-                    {
-                        return Some(Err(std::io::Error::other(format!(
-                            "keeping the container's files: {error}"
-                        ))
-                        .into()));
-                    }
-                    specification.memory.take_if(|_| {
-                        self.cluster.resizable_volumes.load(std::sync::atomic::Ordering::Relaxed)
-                    });
-                    self.record_event(
-                        Level::Normal,
-                        "Pulled",
-                        &format!(
-                            "Container image {:?} already present on machine",
-                            text(spec, "/image")
-                        ),
-                    );
-                    let started =
-                        self.runtime.start(sandbox.clone(), name, restarts, specification).await;
-                    if started.is_ok() {
-                        self.record_event(
-                            Level::Normal,
-                            "Created",
-                            &format!("Created container: {name}"),
-                        );
-                        self.record_event(
-                            Level::Normal,
-                            "Started",
-                            &format!("Started container {name}"),
-                        );
-                    }
-                    return Some(started);
+                    return Some(self.launch(sandbox.clone(), spec, restarts, process).await);
                 }
-                Err(why) => {
-                    self.record_event_once(Level::Warning, "Failed", &format!("Error: {why}"));
-                    self.change(name, |status| {
-                        status.enter(State::Waiting {
-                            reason: "CreateContainerConfigError".into(),
-                            message: why,
-                        });
-                    });
-                }
+                Err(message) => self.report_config_error(name, message),
             }
+
             tokio::select! {
                 _ = changes.changed() => {}
                 _ = stop.wait_for(Option::is_some) => return None,
@@ -400,111 +418,182 @@ impl Worker {
         }
     }
 
-    /// Stays with a process until it has ended: by itself, because a probe gave it up, or because
-    /// its pod is stopped.
-    async fn accompany(
+    /// Adjusts the specification of a process for Alpine images, Compose services and volumes that
+    /// are kept in memory.
+    fn adapt_process(
+        &self,
+        process: &mut ContainerSpec,
+        pod: &Value,
+        spec: &Value,
+        role: Role,
+        restarts: u32,
+    ) -> io::Result<()> {
+        super::alpine::adapt(process, &self.cluster.store, pod, spec)
+            .map_err(|error| io::Error::other(format!("copying BusyBox: {error}")))?;
+
+        if role == Role::Main
+            && let Err(error) = self.keep_files(process, restarts)
+        {
+            return Err(io::Error::other(format!("keeping the container's files: {error}")));
+        }
+
+        if self.cluster.resizable_volumes.load(Ordering::Relaxed) {
+            process.memory = None;
+        }
+        Ok(())
+    }
+
+    /// Starts the process, and records the events that a kubelet records for a start.
+    async fn launch(
+        &self,
+        sandbox: Arc<Sandbox>,
+        spec: &Value,
+        restarts: u32,
+        process: ContainerSpec,
+    ) -> Result<Running, StartError> {
+        let name = text(spec, "/name");
+        let image = text(spec, "/image");
+        let pulled = format!("Container image {image:?} already present on machine");
+        self.record_event(Level::Normal, "Pulled", &pulled);
+
+        let running = self.runtime.start(sandbox, name, restarts, process).await?;
+        self.record_event(Level::Normal, "Created", &format!("Created container: {name}"));
+        self.record_event(Level::Normal, "Started", &format!("Started container {name}"));
+        Ok(running)
+    }
+
+    fn report_config_error(&self, name: &str, message: String) {
+        self.record_event_once(Level::Warning, "Failed", &format!("Error: {message}"));
+        let state = State::Waiting { reason: "CreateContainerConfigError".into(), message };
+        self.change(name, |status| status.enter(state));
+    }
+
+    /// Runs the `postStart` hook and the probes of a started container, until it exits.
+    /// `mark_running` is applied to the container's status once the hook has finished.
+    async fn supervise(
         &self,
         spec: &Value,
         role: Role,
         running: &Running,
         stop: &mut Stop,
-        report: impl FnOnce(&mut Container),
+        mark_running: impl FnOnce(&mut Container),
     ) -> Exit {
         let name = text(spec, "/name");
         let started = Instant::now();
-        if let Some(why) = self.post_start(spec, running).await {
-            self.warn_of_container(spec, "FailedPostStartHook", &why);
-            self.change(name, report);
+        if let Some(error) = self.post_start(spec, running).await {
+            self.warn_of_container(spec, "FailedPostStartHook", &error);
+            self.change(name, mark_running);
             self.record_event(Level::Normal, "Killing", "FailedPostStartHook");
-            return self
-                .end(spec, running, Instant::now() + self.grace().max(LEAST_GRACE), None)
-                .await;
+            let deadline = Instant::now() + self.grace().max(MIN_GRACE_PERIOD);
+            return self.terminate(spec, running, deadline, None).await;
         }
-        self.change(name, report);
+        self.change(name, mark_running);
+
+        // Init containers have no probes.
         if role == Role::Init {
             return tokio::select! {
                 exit = running.wait() => exit,
-                deadline = stopped(stop) => self.end(spec, running, deadline, Some(stop)).await,
+                deadline = until_stopped(stop) => {
+                    self.terminate(spec, running, deadline, Some(stop)).await
+                }
             };
         }
-        let early = CancellationToken::new();
-        let skip = async {
+
+        let ready_early = CancellationToken::new();
+        let skip_probe_delays = async {
             if self.becomes_ready_early(spec, running, started).await {
-                early.cancel();
+                ready_early.cancel();
             }
-            std::future::pending().await
+            pending().await
         };
-        let life = async {
-            tokio::select! {
-                exit = running.wait() => exit,
-                (kind, probe) = self.until_unhealthy(spec, running, started, &early) => {
-                    self.record_event(Level::Normal, "Killing", &format!("Container {name} failed {kind} probe, will be restarted"));
-                    let own = number(probe, "/terminationGracePeriodSeconds").and_then(|seconds| u64::try_from(seconds).ok()).map(Duration::from_secs);
-                    let grace = own.unwrap_or_else(|| self.grace()).max(LEAST_GRACE);
-                    self.end(spec, running, Instant::now() + grace, Some(stop)).await
-                }
-                deadline = stopped(stop) => {
-                    self.record_event(Level::Normal, "Killing", &format!("Stopping container {name}"));
-                    self.end(spec, running, deadline, Some(stop)).await
-                }
-            }
-        };
+        // Only the first branch ever resolves.
         tokio::select! {
-            exit = life => exit,
-            exit = skip => exit,
-            exit = self.keep_readiness(spec, running, started, &early) => exit,
+            exit = self.await_exit(spec, running, started, &ready_early, stop) => exit,
+            exit = skip_probe_delays => exit,
+            exit = self.keep_readiness(spec, running, started, &ready_early) => exit,
         }
     }
 
-    /// Hook, SIGTERM, and SIGKILL at the deadline, which may come nearer meanwhile.
-    async fn end(
+    /// Waits for the container to exit. Terminates it if its startup or liveness probe fails, or if
+    /// its pod is stopped.
+    async fn await_exit(
+        &self,
+        spec: &Value,
+        running: &Running,
+        started: Instant,
+        ready_early: &CancellationToken,
+        stop: &mut Stop,
+    ) -> Exit {
+        let name = text(spec, "/name");
+        let deadline = tokio::select! {
+            exit = running.wait() => return exit,
+            probe = self.until_unhealthy(spec, running, started, ready_early) => {
+                let kind = probe.kind;
+                let message = format!("Container {name} failed {kind} probe, will be restarted");
+                self.record_event(Level::Normal, "Killing", &message);
+                Instant::now() + self.grace_period_after(&probe)
+            }
+            deadline = until_stopped(stop) => {
+                self.record_event(Level::Normal, "Killing", &format!("Stopping container {name}"));
+                deadline
+            }
+        };
+        self.terminate(spec, running, deadline, Some(stop)).await
+    }
+
+    /// Returns the grace period of the failed probe, or else that of the pod.
+    fn grace_period_after(&self, probe: &FailedProbe<'_>) -> Duration {
+        let probe_grace = number(probe.spec, "/terminationGracePeriodSeconds")
+            .and_then(|seconds| u64::try_from(seconds).ok())
+            .map(Duration::from_secs);
+        probe_grace.unwrap_or_else(|| self.grace()).max(MIN_GRACE_PERIOD)
+    }
+
+    /// Stops a container: runs its `preStop` hook, sends the stop signal, and sends SIGKILL at the
+    /// deadline. `stop` may bring the deadline forward meanwhile.
+    async fn terminate(
         &self,
         spec: &Value,
         running: &Running,
         deadline: Instant,
         mut stop: Option<&mut Stop>,
     ) -> Exit {
-        // See `Target::delete`: this is how a pod crashes.
+        // Force-deleting a frozen pod is how a crash is simulated; see `Target::delete`.
         if self.live_pod().is_none() && running.frozen() {
             self.signal(running, Signal::SIGKILL);
             return running.wait().await;
         }
+
         tokio::select! {
             biased;
             exit = running.wait() => return exit,
             () = self.pre_stop(spec, running, deadline) => {}
         }
-        self.signal(running, self.stop_signal(text(spec, "/name")));
-        // A hook that took all of the time leaves this much to the process.
-        let least = Instant::now() + LEAST_GRACE;
-        let mut deadline = deadline.max(least);
+        let stop_signal = self.image_stop_signal(text(spec, "/name")).unwrap_or(Signal::SIGTERM);
+        self.signal(running, stop_signal);
+
+        // The process gets the minimum even if the hook used up the whole grace period.
+        let earliest_kill = Instant::now() + MIN_GRACE_PERIOD;
+        let mut deadline = deadline.max(earliest_kill);
         loop {
-            let nearer = async {
-                match &mut stop {
-                    Some(stop) => match stop.changed().await {
-                        Ok(()) => stop.borrow().unwrap_or(deadline),
-                        Err(_) => std::future::pending().await,
-                    },
-                    None => std::future::pending().await,
-                }
-            };
             tokio::select! {
                 exit = running.wait() => return exit,
                 () = pause(deadline.saturating_duration_since(Instant::now())) => break,
-                nearer = nearer => deadline = deadline.min(nearer).max(least),
+                new_deadline = next_deadline(&mut stop, deadline) => {
+                    deadline = deadline.min(new_deadline).max(earliest_kill);
+                }
             }
         }
+
         self.signal(running, Signal::SIGKILL);
         running.wait().await
     }
 
-    /// What asks the container to end: its image may want another signal than SIGTERM.
-    fn stop_signal(&self, name: &str) -> Signal {
-        let unpacked =
-            self.images.get(name).and_then(|image| image.as_ref().ok()?.unpacked.as_ref());
-        unpacked
-            .and_then(|unpacked| signal_named(unpacked.config().stop_signal.as_deref()?))
-            .unwrap_or(Signal::SIGTERM)
+    /// Returns the `STOPSIGNAL` of the container's image, if it has one.
+    fn image_stop_signal(&self, name: &str) -> Option<Signal> {
+        let image = self.images.get(name)?.as_ref().ok()?;
+        let unpacked = image.unpacked.as_ref()?;
+        parse_signal(unpacked.config().stop_signal.as_deref()?)
     }
 
     fn signal(&self, running: &Running, signal: Signal) {
@@ -514,19 +603,32 @@ impl Worker {
     }
 }
 
-/// `SIGINT`, `INT` or `2`.
-fn signal_named(text: &str) -> Option<Signal> {
-    let number = text.parse::<i32>().ok().and_then(|number| Signal::try_from(number).ok());
+/// Parses a signal that is written as `SIGINT`, `INT` or `2`.
+fn parse_signal(text: &str) -> Option<Signal> {
+    if let Ok(number) = text.parse::<i32>()
+        && let Ok(signal) = Signal::try_from(number)
+    {
+        return Some(signal);
+    }
+
     let name = text.to_uppercase();
-    number.or_else(|| {
-        if name.starts_with("SIG") { name.parse() } else { format!("SIG{name}").parse() }.ok()
-    })
+    let full_name = if name.starts_with("SIG") { name } else { format!("SIG{name}") };
+    full_name.parse().ok()
 }
 
-/// Resolves when the pod is stopped, to its deadline.
-async fn stopped(stop: &mut Stop) -> Instant {
+/// Waits until the pod is stopped, and returns the deadline for its containers.
+async fn until_stopped(stop: &mut Stop) -> Instant {
     match stop.wait_for(Option::is_some).await {
         Ok(deadline) => deadline.unwrap_or_else(Instant::now),
         Err(_) => Instant::now(),
     }
+}
+
+/// Waits until the pod's deadline changes, and returns the new one. Never resolves without `stop`.
+async fn next_deadline(stop: &mut Option<&mut Stop>, current: Instant) -> Instant {
+    let Some(stop) = stop else { return pending().await };
+    if stop.changed().await.is_err() {
+        return pending().await;
+    }
+    stop.borrow().unwrap_or(current)
 }

@@ -1,4 +1,7 @@
 //! One pod on its node: volumes, sandbox, init containers, containers, and its end.
+//!
+//! Each pod has a [`Worker`], which takes it through these stages and reports its status. The
+//! sandbox holds the namespaces that the pod's containers share.
 
 mod runtime;
 mod upkeep;
@@ -14,13 +17,16 @@ use super::{
         life, pods, tuning,
     },
     security, status,
-    status::Report,
+    status::{PodFailure, Report},
     volumes,
     volumes::Volume,
 };
 use crate::{
     base::wait::pause,
-    manifest::{ObjectKey, compose::Life},
+    manifest::{
+        ObjectKey,
+        compose::{self, Life},
+    },
     targets::{TargetError, Unsupported, image::Image},
 };
 use futures::{
@@ -34,58 +40,71 @@ use std::{
     collections::BTreeMap,
     future::Future,
     net::Ipv4Addr,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, atomic::Ordering},
     time::Duration,
 };
 use tokio::{sync::watch, time::Instant};
 
-/// What a container is to its pod.
+const DEFAULT_GRACE_PERIOD: Duration = Duration::from_secs(30);
+/// The grace period of a pod whose object was deleted by force.
+const FORCED_GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// Roughly the time that a real node needs to start a pod.
+const REAL_POD_START_TIME: Duration = Duration::from_secs(1);
+const SANDBOX_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The role of a container in its pod.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Role {
-    /// Runs before the others, to its end.
+    /// Runs to completion before the main containers start.
     Init,
-    /// Runs beside the others from before they start until after they ended.
+    /// Starts before the main containers and stops after them.
     Sidecar,
-    /// What the pod is for.
+    /// An entry of `spec.containers`.
     Main,
 }
 
-/// When the pod's containers must have ended; `None` while it lives.
+/// Receives the deadline by which the pod's containers must have exited. The value is `None` until
+/// the pod is stopped.
 pub(super) type Stop = watch::Receiver<Option<Instant>>;
 
-/// What a container of the pod runs on.
-fn image_of(cluster: &Cluster, pod: &Value, container: &Value) -> Result<Image, Unsupported> {
-    let image = cluster.programs().image(text(container, "/image"))?;
-    if !crate::manifest::compose::prepares_volume(pod, container) {
-        return Ok(image);
-    }
-    Ok(image.with_tools(crate::manifest::compose::directory_of_image(container)))
+/// Stops the pod by setting the deadline of its containers.
+type StopSender = watch::Sender<Option<Instant>>;
+
+/// The reason why a worker stopped running its pod.
+enum WorkerEnd {
+    PodEnded,
+    PowerLost,
 }
 
-/// Brings the pod to life and stays with it until it is gone from its node.
+/// Runs a pod until it is gone from its node.
 pub(super) async fn run(cluster: Arc<Cluster>, pod: Arc<Value>, runtime: Arc<PodRuntime>) {
     cluster.fetch_images(&pod["spec"]).await;
     let worker = Worker::new(cluster, &pod, runtime.clone());
-    let ended = tokio::select! {
+    let end = tokio::select! {
         biased;
-        () = runtime.powerless() => false,
-        () = worker.live() => true,
+        () = runtime.powerless() => WorkerEnd::PowerLost,
+        () = worker.run_pod() => WorkerEnd::PodEnded,
     };
-    worker.clear(ended).await;
+
+    runtime.end_all().await;
+    match end {
+        WorkerEnd::PodEnded => worker.clean_up_when_deleted().await,
+        WorkerEnd::PowerLost => worker.remove_memory_volumes().await,
+    }
     runtime.gone();
 }
 
-/// A pod's worker.
+/// Runs one pod and reports its status.
 pub(super) struct Worker {
     pub(super) cluster: Arc<Cluster>,
     pub(super) key: ObjectKey,
     pub(super) uid: Value,
     pub(super) runtime: Arc<PodRuntime>,
-    /// The pod as it was bound: for names and events.
+    /// The pod as it was when it was bound to its node, for names and events.
     pub(super) pod: Value,
-    /// `None` unless it is the container of a Compose service.
+    /// The lifecycle settings of a Compose service. `None` for an ordinary pod.
     pub(super) life: Option<Life>,
-    /// What stands for the images of its containers.
+    /// The image of each container, or the reason why it cannot run here, by container name.
     pub(super) images: BTreeMap<String, Result<Image, Unsupported>>,
     report: Mutex<Report>,
     pub(super) sandbox: OnceLock<Arc<Sandbox>>,
@@ -94,39 +113,19 @@ pub(super) struct Worker {
 
 impl Worker {
     fn new(cluster: Arc<Cluster>, pod: &Value, runtime: Arc<PodRuntime>) -> Self {
-        let all = || list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"));
-        let images: BTreeMap<_, _> = all()
-            .map(|spec| (text(spec, "/name").to_owned(), image_of(&cluster, pod, spec)))
+        let images: BTreeMap<_, _> = all_containers(pod)
+            .map(|spec| (text(spec, "/name").to_owned(), resolve_image(&cluster, pod, spec)))
             .collect();
-        let mains = || list(pod, "/spec/containers").iter().map(|spec| text(spec, "/name"));
-        let without: Vec<String> = mains()
-            .filter(|name| images.get(*name).is_some_and(Result::is_err))
-            .map(str::to_owned)
-            .collect();
-        // As long as one of them runs the pod is worth having.
-        let has_sidecar = list(pod, "/spec/initContainers").iter().any(status::is_sidecar);
-        let left_out =
-            if has_sidecar || without.len() < mains().count() { without } else { Vec::new() };
-        // As the kubelet says while init containers have the floor.
-        let reason = if list(pod, "/spec/initContainers").is_empty() {
-            "ContainerCreating"
-        } else {
-            "PodInitializing"
+        let report = Report {
+            containers: initial_statuses(pod),
+            left_out: left_out_containers(pod, &images),
+            ..Report::default()
         };
-        let statuses = all().map(|spec| {
-            let name = text(spec, "/name");
-            let mut status = status::Container::waiting(reason);
-            status.restore(pod, name);
-            (name.to_owned(), status)
-        });
+
         Self {
             key: json::key(pod),
             uid: pod["metadata"]["uid"].clone(),
-            report: Mutex::new(Report {
-                containers: statuses.collect(),
-                left_out,
-                ..Report::default()
-            }),
+            report: Mutex::new(report),
             pod: pod.clone(),
             life: life::of(pod),
             sandbox: OnceLock::new(),
@@ -137,119 +136,131 @@ impl Worker {
         }
     }
 
-    /// The whole life, until nothing of it is wanted any more.
-    async fn live(&self) {
-        let (stop, stopping) = watch::channel(None);
+    /// Runs the pod to its end, while watching for reasons to stop it.
+    async fn run_pod(&self) {
+        let (stop_sender, stop) = watch::channel(None);
         tokio::select! {
-            () = self.watch_for_deletion(&stop) => {}
-            () = self.watch_for_deadline(&stop) => {}
-            () = self.keep_volumes(&stop) => {}
-            () = self.phases(stopping) => {}
+            () = self.watch_for_deletion(&stop_sender) => {}
+            () = self.watch_for_deadline(&stop_sender) => {}
+            () = self.keep_volumes(&stop_sender) => {}
+            () = self.run_stages(stop) => {}
         }
     }
 
-    /// Notifies the containers when the pod is deleted, and again when less time is left for it.
-    async fn watch_for_deletion(&self, stop: &watch::Sender<Option<Instant>>) {
+    /// Notifies the containers when the pod is deleted, and again if its grace period shrinks.
+    async fn watch_for_deletion(&self, stop: &StopSender) {
         let mut changes = self.cluster.store.state_changes();
-        let mut announced = None;
+        let mut announced_grace = None;
         loop {
             changes.mark_unchanged();
-            let grace = match self.live_pod() {
-                // Its object is gone already: by force.
-                None => Some(1),
-                Some(pod) if pods::is_terminating(&pod) => {
-                    number(&pod, "/metadata/deletionGracePeriodSeconds")
-                        .and_then(|seconds| u64::try_from(seconds).ok())
-                        .or(Some(30))
-                }
-                Some(_) => None,
-            };
-            if grace.is_some() && grace != announced {
-                announced = grace;
-                let deadline = Instant::now() + Duration::from_secs(grace.unwrap_or(0));
-                stop.send_modify(|stop| {
-                    *stop = Some(stop.map_or(deadline, |before| before.min(deadline)));
+            if let Some(grace) = self.deletion_grace_period()
+                && announced_grace != Some(grace)
+            {
+                announced_grace = Some(grace);
+                let deadline = Instant::now() + grace;
+                stop.send_modify(|current| {
+                    *current = Some(current.unwrap_or(deadline).min(deadline));
                 });
             }
+
             if changes.changed().await.is_err() {
                 return;
             }
         }
     }
 
-    async fn watch_for_deadline(&self, stop: &watch::Sender<Option<Instant>>) {
-        let Some(seconds) = number(&self.pod, "/spec/activeDeadlineSeconds")
-            .and_then(|seconds| u64::try_from(seconds).ok())
-        else {
-            return pending().await;
-        };
-        pause(Duration::from_secs(seconds)).await;
-        self.fail(
-            stop,
-            "DeadlineExceeded",
-            "Pod was active on the node longer than the specified deadline".to_owned(),
-            self.grace(),
-        );
+    /// Returns the grace period of the pod's deletion, or `None` if it is not being deleted.
+    fn deletion_grace_period(&self) -> Option<Duration> {
+        let Some(pod) = self.live_pod() else { return Some(FORCED_GRACE_PERIOD) };
+        if !pods::is_terminating(&pod) {
+            return None;
+        }
+        let grace = duration_at(&pod, "/metadata/deletionGracePeriodSeconds");
+        Some(grace.unwrap_or(DEFAULT_GRACE_PERIOD))
+    }
+
+    /// Fails the pod when its `activeDeadlineSeconds` have passed. Never resolves.
+    async fn watch_for_deadline(&self, stop: &StopSender) {
+        if let Some(active_deadline) = duration_at(&self.pod, "/spec/activeDeadlineSeconds") {
+            pause(active_deadline).await;
+            let message = "Pod was active on the node longer than the specified deadline";
+            self.fail(stop, "DeadlineExceeded", message.to_owned(), self.grace());
+        }
         pending::<()>().await;
     }
 
-    /// Ends the containers of a pod that the kubelet gives up.
-    fn fail(
-        &self,
-        stop: &watch::Sender<Option<Instant>>,
-        reason: &'static str,
-        message: String,
-        grace: Duration,
-    ) {
-        self.report().failed.get_or_insert((reason, message));
-        stop.send_modify(|stop| *stop = stop.or(Some(Instant::now() + grace)));
+    /// Marks the pod as failed and stops its containers. An earlier failure or deadline is kept.
+    fn fail(&self, stop: &StopSender, reason: &'static str, message: String, grace: Duration) {
+        self.report().failed.get_or_insert(PodFailure { reason, message });
+        stop.send_modify(|deadline| {
+            deadline.get_or_insert(Instant::now() + grace);
+        });
     }
 
-    async fn phases(&self, mut stop: Stop) {
+    /// Prepares the pod, runs its init and main containers, and then stops its sidecars.
+    async fn run_stages(&self, mut stop: Stop) {
         self.publish();
-        self.let_others_save().await;
-        if !self.mount(&mut stop).await || !self.make_sandbox(&mut stop).await {
+        self.let_predecessor_save().await;
+        if !self.mount_volumes(&mut stop).await || !self.make_sandbox(&mut stop).await {
             return;
         }
-        let (stop_sidecars, sidecars_stop) = watch::channel(None);
+
+        let (sidecar_stop_sender, sidecar_stop) = watch::channel(None);
         let mut sidecars: FuturesUnordered<BoxFuture<'_, ()>> = FuturesUnordered::new();
-        let mut initialized = true;
-        for spec in list(&self.pod, "/spec/initContainers") {
-            if tuning::is_left_out(&self.pod["spec"], spec) {
-                self.report()
-                    .containers
-                    .insert(text(spec, "/name").to_owned(), status::Container::completed());
-            } else if status::is_sidecar(spec) {
-                sidecars.push(self.container(spec, Role::Sidecar, sidecars_stop.clone()).boxed());
-                beside(&mut sidecars, self.is_started(text(spec, "/name"), &mut stop)).await;
-            } else {
-                beside(&mut sidecars, self.container(spec, Role::Init, stop.clone())).await;
-                initialized = self.succeeded(text(spec, "/name"));
-            }
-            if stop.borrow().is_some() || !initialized {
-                initialized = false;
-                break;
-            }
-        }
-        if initialized {
+        let is_initialized =
+            self.run_init_containers(&mut sidecars, &sidecar_stop, &mut stop).await;
+
+        if is_initialized {
             self.report().initialized = true;
-            let mains = list(&self.pod, "/spec/containers")
+            let main_containers = list(&self.pod, "/spec/containers")
                 .iter()
                 .map(|spec| self.container(spec, Role::Main, stop.clone()));
-            beside(&mut sidecars, join_all(mains)).await;
+            alongside_sidecars(&mut sidecars, join_all(main_containers)).await;
         }
+
         let deadline = (*stop.borrow()).unwrap_or_else(|| Instant::now() + self.grace());
-        stop_sidecars.send_replace(Some(deadline));
+        sidecar_stop_sender.send_replace(Some(deadline));
         while sidecars.next().await.is_some() {}
         self.publish();
     }
 
-    /// A real node needs about a second to start a pod. Here it takes milliseconds, in which the
-    /// pod that this one replaces could not save what both keep on the same claim.
-    async fn let_others_save(&self) {
+    /// Runs the init containers in order, and adds the sidecars among them to `sidecars`. Returns
+    /// `false` if an init container fails or the pod is stopped.
+    async fn run_init_containers<'a>(
+        &'a self,
+        sidecars: &mut FuturesUnordered<BoxFuture<'a, ()>>,
+        sidecar_stop: &Stop,
+        stop: &mut Stop,
+    ) -> bool {
+        for spec in list(&self.pod, "/spec/initContainers") {
+            let name = text(spec, "/name");
+            if tuning::is_left_out(&self.pod["spec"], spec) {
+                self.report().containers.insert(name.to_owned(), status::Container::completed());
+            } else if status::is_sidecar(spec) {
+                sidecars.push(self.container(spec, Role::Sidecar, sidecar_stop.clone()).boxed());
+                alongside_sidecars(sidecars, self.await_started(name, stop)).await;
+            } else {
+                alongside_sidecars(sidecars, self.container(spec, Role::Init, stop.clone())).await;
+                if !self.status_of(name, status::Container::has_succeeded).unwrap_or(false) {
+                    return false;
+                }
+            }
+
+            if stop.borrow().is_some() {
+                return false;
+            }
+        }
+        true
+    }
+
+    /// Gives a terminating pod that uses the same claim time to save its data.
+    ///
+    /// A real node needs about a second to start a pod. Here it takes milliseconds, which would be
+    /// too short for the pod that this one replaces.
+    async fn let_predecessor_save(&self) {
         let mut changes = self.cluster.store.state_changes();
-        let started = pause(Duration::from_secs(1));
-        tokio::pin!(started);
+        let timeout = pause(REAL_POD_START_TIME);
+        tokio::pin!(timeout);
         loop {
             changes.mark_unchanged();
             if !volumes::is_shared_with_an_ending_pod(&self.cluster.store, &self.pod) {
@@ -257,39 +268,22 @@ impl Worker {
             }
             tokio::select! {
                 changed = changes.changed() => if changed.is_err() { return },
-                () = &mut started => return,
+                () = &mut timeout => return,
             }
         }
     }
 
-    /// Waits for the pod's volumes and makes them; `false` where the pod is deleted before.
-    async fn mount(&self, stop: &mut Stop) -> bool {
+    /// Prepares the pod's volumes. After a failure, tries again whenever the store changes. Returns
+    /// `false` if the pod is stopped first.
+    async fn mount_volumes(&self, stop: &mut Stop) -> bool {
         let mut changes = self.cluster.store.state_changes();
         loop {
             changes.mark_unchanged();
-            let pod = self.live_pod().unwrap_or_else(|| Arc::new(self.pod.clone()));
-            let why = match volumes::wanted(&self.cluster.store, &self.cluster.options.name, &pod) {
-                Ok(wanted) => {
-                    let (directory, group) = (
-                        self.directory(),
-                        security::fs_group(&self.pod).filter(|_| super::has_users()),
-                    );
-                    let resizable =
-                        self.cluster.resizable_volumes.load(std::sync::atomic::Ordering::Relaxed);
-                    match self
-                        .runtime
-                        .on_disk(move || volumes::make(&wanted, &directory, group, resizable))
-                        .await
-                    {
-                        Ok(volumes) => return self.volumes.set(volumes).is_ok(),
-                        Err(error) => format!("MountVolume.SetUp failed: {error}"),
-                    }
-                }
-                Err((volume, why)) => {
-                    format!("MountVolume.SetUp failed for volume {volume:?} : {why}")
-                }
-            };
-            self.record_event_once(Level::Warning, "FailedMount", &why);
+            match self.prepare_volumes().await {
+                Ok(volumes) => return self.volumes.set(volumes).is_ok(),
+                Err(message) => self.record_event_once(Level::Warning, "FailedMount", &message),
+            }
+
             tokio::select! {
                 _ = changes.changed() => {}
                 _ = stop.wait_for(Option::is_some) => return false,
@@ -297,40 +291,62 @@ impl Worker {
         }
     }
 
+    /// Creates the directories of the pod's volumes. The error is the message of a `FailedMount`.
+    async fn prepare_volumes(&self) -> Result<BTreeMap<String, Volume>, String> {
+        let pod = self.live_pod().unwrap_or_else(|| Arc::new(self.pod.clone()));
+        let plans = match volumes::wanted(&self.cluster.store, &self.cluster.options.name, &pod) {
+            Ok(plans) => plans,
+            Err((volume, reason)) => {
+                return Err(format!("MountVolume.SetUp failed for volume {volume:?} : {reason}"));
+            }
+        };
+
+        let directory = self.directory();
+        let group = self.volume_group();
+        let resizable = self.cluster.resizable_volumes.load(Ordering::Relaxed);
+        self.runtime
+            .on_disk(move || volumes::make(&plans, &directory, group, resizable))
+            .await
+            .map_err(|error| format!("MountVolume.SetUp failed: {error}"))
+    }
+
+    /// Returns the pod's `fsGroup`, or `None` if it has none or this machine cannot apply it.
+    fn volume_group(&self) -> Option<u32> {
+        let group = security::fs_group(&self.pod)?;
+        super::has_users().then_some(group)
+    }
+
+    /// Creates the pod's sandbox, and retries until that succeeds. Returns `false` if the pod is
+    /// stopped first.
     async fn make_sandbox(&self, stop: &mut Stop) -> bool {
         loop {
-            match self.network().await {
+            match self.join_network().await {
                 Ok(()) => return true,
                 Err(error) => {
                     let error = anyhow::Error::from(error);
                     tracing::warn!(pod = %self.key, "{error:#}");
-                    self.record_event(
-                        Level::Warning,
-                        "FailedCreatePodSandBox",
-                        &format!("Failed to create pod sandbox: {error:#}"),
-                    );
+                    let message = format!("Failed to create pod sandbox: {error:#}");
+                    self.record_event(Level::Warning, "FailedCreatePodSandBox", &message);
                 }
             }
-            // As the kubelet, which comes back to it at its next look.
+
+            // A real kubelet also tries again, the next time that it syncs the pod.
             tokio::select! {
-                () = pause(Duration::from_secs(1)) => {}
+                () = pause(SANDBOX_RETRY_INTERVAL) => {}
                 _ = stop.wait_for(Option::is_some) => return false,
             }
         }
     }
 
-    /// Puts the pod on the network, and its policies into force before anything of it runs: they
-    /// know it by its address.
-    async fn network(&self) -> Result<(), TargetError> {
+    /// Puts the pod on the network, and enforces the NetworkPolicies before any of its containers
+    /// runs. The policies need the pod's address, so they come second.
+    async fn join_network(&self) -> Result<(), TargetError> {
         if self.sandbox.get().is_none() {
-            let sandbox = self
-                .runtime
-                .make_sandbox(
-                    &self.cluster.network,
-                    super::start::hostname(&self.pod),
-                    self.wanted_address(),
-                )
-                .await?;
+            let hostname = super::start::hostname(&self.pod);
+            let address = self.requested_address();
+            let sandbox =
+                self.runtime.make_sandbox(&self.cluster.network, hostname, address).await?;
+
             self.report().address = Some(sandbox.address().to_string());
             self.sandbox.get_or_init(|| sandbox);
             self.publish();
@@ -338,28 +354,25 @@ impl Worker {
         self.cluster.enforce_policies().await
     }
 
-    /// A Compose container has its fixed address, or after a reboot or the order `Remove` the one
-    /// that it had.
-    fn wanted_address(&self) -> Option<Ipv4Addr> {
-        let own = self
-            .life
-            .as_ref()?
-            .wiring
-            .address
-            .or_else(|| text(&self.pod, "/status/podIP").parse().ok());
-        own.or_else(|| self.cluster.removals.take_address(&self.pod))
+    /// Returns the address that a Compose container must get: its fixed address, or the one that it
+    /// had before a reboot or the order `Remove`. `None` means that any address will do.
+    fn requested_address(&self) -> Option<Ipv4Addr> {
+        let fixed_address = self.life.as_ref()?.wiring.address;
+        fixed_address
+            .or_else(|| text(&self.pod, "/status/podIP").parse().ok())
+            .or_else(|| self.cluster.removals.take_address(&self.pod))
     }
 
-    /// Ends what is left and takes it off the machine; `ended` if the pod came to its end, not its
-    /// node.
-    async fn clear(&self, ended: bool) {
-        self.runtime.end_all().await;
-        if !ended {
-            let memory = format!("{}/memory", self.directory());
-            remove_volume(memory).await;
-            return;
-        }
+    /// Removes the emptyDir volumes with `medium: Memory`, which do not survive a power loss.
+    async fn remove_memory_volumes(&self) {
+        remove_volume(format!("{}/memory", self.directory())).await;
+    }
+
+    /// Publishes the final status and waits until the pod is deleted. Then removes its object and
+    /// its own volumes.
+    async fn clean_up_when_deleted(&self) {
         self.publish();
+
         let mut changes = self.cluster.store.state_changes();
         loop {
             changes.mark_unchanged();
@@ -369,7 +382,7 @@ impl Worker {
                     break;
                 }
                 None => break,
-                // It ended by itself and stays until it is deleted.
+                // The pod ended by itself, and stays until it is deleted.
                 Some(_) => {}
             }
             tokio::select! {
@@ -377,49 +390,48 @@ impl Worker {
                 () = self.runtime.powerless() => return,
             }
         }
+
         remove_volume(self.directory()).await;
     }
 
-    /// Where the pod's own volumes lie, by the name that `storage` takes.
+    /// Returns the directory of the pod's own volumes, as a name for the `storage` module.
     pub(super) fn directory(&self) -> String {
         format!("{}/pods/{}", self.cluster.options.name, self.uid.as_str().unwrap_or_default())
     }
 
-    /// The pod as it is now, if it is still this one.
+    /// Returns the pod's current object, or `None` if it is gone or another pod has taken its name.
     pub(super) fn live_pod(&self) -> Option<Arc<Value>> {
         self.cluster.store.get(&self.key).filter(|pod| pod["metadata"]["uid"] == self.uid)
     }
 
-    /// `terminationGracePeriodSeconds`.
+    /// Returns the pod's `terminationGracePeriodSeconds`.
     pub(super) fn grace(&self) -> Duration {
-        Duration::from_secs(
-            number(&self.pod, "/spec/terminationGracePeriodSeconds")
-                .and_then(|seconds| u64::try_from(seconds).ok())
-                .unwrap_or(30),
-        )
+        let grace = duration_at(&self.pod, "/spec/terminationGracePeriodSeconds");
+        grace.unwrap_or(DEFAULT_GRACE_PERIOD)
     }
 
-    /// Changes a container's status and reports it.
-    pub(super) fn change(&self, name: &str, change: impl FnOnce(&mut status::Container)) {
+    /// Changes a container's status and publishes the pod's status.
+    pub(super) fn change(&self, name: &str, update: impl FnOnce(&mut status::Container)) {
         if let Some(status) = self.report().containers.get_mut(name) {
-            change(status);
+            update(status);
         }
         self.publish();
     }
 
-    /// A look at a container's status.
+    /// Reads from a container's status. Returns `None` if the pod has no such container.
     pub(super) fn status_of<T>(
         &self,
         name: &str,
-        round: impl FnOnce(&status::Container) -> T,
+        read: impl FnOnce(&status::Container) -> T,
     ) -> Option<T> {
-        self.report().containers.get(name).map(round)
+        self.report().containers.get(name).map(read)
     }
 
     fn report(&self) -> MutexGuard<'_, Report> {
         self.report.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Writes the pod's status to the store, unless the node has stopped reporting.
     fn publish(&self) {
         let report = self.report().clone();
         if self.cluster.nodes.silent_for(self.runtime.node()).is_none() {
@@ -427,15 +439,8 @@ impl Worker {
         }
     }
 
-    fn succeeded(&self, name: &str) -> bool {
-        self.status_of(
-            name,
-            |status| matches!(&status.state, status::State::Terminated(ended) if ended.code == 0),
-        )
-        .unwrap_or(false)
-    }
-
-    async fn is_started(&self, name: &str, stop: &mut Stop) {
+    /// Waits until a container is reported as started, or the pod is stopped.
+    async fn await_started(&self, name: &str, stop: &mut Stop) {
         let mut changes = self.cluster.store.state_changes();
         loop {
             changes.mark_unchanged();
@@ -449,51 +454,99 @@ impl Worker {
         }
     }
 
-    /// `redis-0_shop(uid)`, as the kubelet names pods in messages.
+    /// Returns the name that the kubelet uses for the pod in messages: `redis-0_shop(uid)`.
     pub(super) fn long_name(&self) -> String {
-        format!(
-            "{}_{}({})",
-            self.key.name,
-            self.key.namespace,
-            self.uid.as_str().unwrap_or_default()
-        )
+        let uid = self.uid.as_str().unwrap_or_default();
+        format!("{}_{}({uid})", self.key.name, self.key.namespace)
     }
 
-    pub(super) fn record_event(&self, level: Level, reason: &str, words: &str) {
-        events::record_event(&self.cluster.store, &self.pod, level, reason, words, "kubelet");
+    pub(super) fn record_event(&self, level: Level, reason: &str, message: &str) {
+        events::record_event(&self.cluster.store, &self.pod, level, reason, message, "kubelet");
     }
 
-    /// A warning whose message does not name its container.
-    pub(super) fn warn_of_container(&self, spec: &Value, reason: &str, words: &str) {
-        let field = format!(
-            "spec.{}{{{}}}",
-            if status::is_sidecar(spec) { "initContainers" } else { "containers" },
-            text(spec, "/name")
-        );
+    /// Records a warning with the container's field path, for messages that do not name their
+    /// container.
+    pub(super) fn warn_of_container(&self, spec: &Value, reason: &str, message: &str) {
+        let section = if status::is_sidecar(spec) { "initContainers" } else { "containers" };
+        let field_path = format!("spec.{section}{{{}}}", text(spec, "/name"));
         events::record_event_at(
             &self.cluster.store,
-            (&self.pod, Some(&field)),
+            (&self.pod, Some(&field_path)),
             Level::Warning,
             reason,
-            words,
+            message,
             "kubelet",
         );
     }
 
-    pub(super) fn record_event_once(&self, level: Level, reason: &str, words: &str) {
-        events::record_event_once(&self.cluster.store, &self.pod, level, reason, words, "kubelet");
+    pub(super) fn record_event_once(&self, level: Level, reason: &str, message: &str) {
+        let store = &self.cluster.store;
+        events::record_event_once(store, &self.pod, level, reason, message, "kubelet");
     }
 }
 
-/// Drives the sidecars while something else is waited for.
-async fn beside<T>(
+fn all_containers(pod: &Value) -> impl Iterator<Item = &Value> {
+    list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"))
+}
+
+/// Returns the image that a container runs on this machine.
+fn resolve_image(cluster: &Cluster, pod: &Value, container: &Value) -> Result<Image, Unsupported> {
+    let image = cluster.programs().image(text(container, "/image"))?;
+    if !compose::prepares_volume(pod, container) {
+        return Ok(image);
+    }
+    Ok(image.with_tools(compose::directory_of_image(container)))
+}
+
+/// Returns the status of each container before the worker starts it, by name.
+fn initial_statuses(pod: &Value) -> BTreeMap<String, status::Container> {
+    let has_init_containers = !list(pod, "/spec/initContainers").is_empty();
+    let reason = if has_init_containers { "PodInitializing" } else { "ContainerCreating" };
+
+    let mut statuses = BTreeMap::new();
+    for spec in all_containers(pod) {
+        let name = text(spec, "/name");
+        let mut status = status::Container::waiting(reason);
+        status.restore(pod, name);
+        statuses.insert(name.to_owned(), status);
+    }
+    statuses
+}
+
+/// Returns the main containers that the pod runs without, because their images cannot run here.
+fn left_out_containers(
+    pod: &Value,
+    images: &BTreeMap<String, Result<Image, Unsupported>>,
+) -> Vec<String> {
+    let main_specs = list(pod, "/spec/containers");
+    let unsupported: Vec<String> = main_specs
+        .iter()
+        .map(|spec| text(spec, "/name"))
+        .filter(|name| images.get(*name).is_some_and(Result::is_err))
+        .map(str::to_owned)
+        .collect();
+
+    // The pod is useful as long as one of its containers runs.
+    let has_sidecar = list(pod, "/spec/initContainers").iter().any(status::is_sidecar);
+    let has_supported_container = unsupported.len() < main_specs.len();
+    if has_sidecar || has_supported_container { unsupported } else { Vec::new() }
+}
+
+/// Reads a number of seconds. Returns `None` if the field is missing or negative.
+fn duration_at(pod: &Value, pointer: &str) -> Option<Duration> {
+    let seconds = u64::try_from(number(pod, pointer)?).ok()?;
+    Some(Duration::from_secs(seconds))
+}
+
+/// Awaits `work` while it keeps polling the futures of the sidecars.
+async fn alongside_sidecars<T>(
     sidecars: &mut FuturesUnordered<BoxFuture<'_, ()>>,
-    other: impl Future<Output = T>,
+    work: impl Future<Output = T>,
 ) -> T {
-    let mut other = std::pin::pin!(other);
+    let mut work = std::pin::pin!(work);
     loop {
         tokio::select! {
-            done = &mut other => return done,
+            output = &mut work => return output,
             _ = sidecars.next(), if !sidecars.is_empty() => {}
         }
     }
@@ -502,7 +555,7 @@ async fn beside<T>(
 async fn remove_volume(name: String) {
     let removed = tokio::task::spawn_blocking(move || storage::remove_with_mounts(&name)).await;
     if let Ok(Err(error)) = removed {
-        // It goes with the run's directory.
+        // The volumes are removed later, with the run's directory.
         tracing::warn!(%error, "a pod's volumes were not removed");
     }
 }

@@ -1,4 +1,7 @@
-//! The running parts of a pod: what faults and commands from outside reach for.
+//! Tracks the sandbox and the container processes of a pod.
+//!
+//! The pod's worker shares this state with the code that injects faults and runs commands in
+//! containers.
 
 use crate::targets::{
     TargetError,
@@ -14,68 +17,79 @@ use std::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-/// A container as it runs, or as it ran last.
+/// The current or most recent run of a container.
 #[derive(Clone, Debug, Default)]
 pub(in crate::targets::local::control) struct Instance {
-    /// Its main process, while it has one.
+    /// The main process. `None` once it has exited, or if it failed to start.
     pub(in crate::targets::local::control) running: Option<Running>,
     /// `restartCount`.
     pub(in crate::targets::local::control) restarts: u32,
-    /// What it wrote.
+    /// The log file of this run.
     pub(in crate::targets::local::control) log: PathBuf,
-    /// What the one before it wrote.
+    /// The log file of the previous run.
     pub(in crate::targets::local::control) previous: Option<PathBuf>,
 }
 
-/// The running parts of a pod.
+/// The sandbox and the container processes of a pod.
 #[derive(Debug)]
 pub(in crate::targets::local::control) struct PodRuntime {
     node: String,
+    /// Cancelled when the node loses power.
     power: CancellationToken,
-    gone: CancellationToken,
-    starting: TaskTracker,
-    parts: Mutex<Parts>,
+    /// Cancelled once nothing of the pod runs any more.
+    finished: CancellationToken,
+    /// Work that must complete even if its caller is cancelled. The cleanup waits for it.
+    tasks: TaskTracker,
+    parts: Mutex<PodParts>,
 }
 
 #[derive(Debug, Default)]
-struct Parts {
+struct PodParts {
     sandbox: Option<Arc<Sandbox>>,
     containers: BTreeMap<String, Instance>,
 }
 
+/// The parts of a pod that the cleanup has to remove.
+struct LiveParts {
+    sandbox: Option<Arc<Sandbox>>,
+    processes: Vec<Running>,
+}
+
 impl PodRuntime {
-    /// For a pod on that node; `before` where it ran there already before the node lost power.
-    pub(in super::super) fn new(node: &str, before: Option<&Self>) -> Self {
+    /// Creates the state for a pod on `node`. `previous` is its state from before the node lost
+    /// power, from which the logs and restart counts are kept.
+    pub(in super::super) fn new(node: &str, previous: Option<&Self>) -> Self {
         let mut containers =
-            before.map(|before| before.parts().containers.clone()).unwrap_or_default();
+            previous.map(|previous| previous.parts().containers.clone()).unwrap_or_default();
         for instance in containers.values_mut() {
             instance.running = None;
         }
+
         Self {
             node: node.to_owned(),
             power: CancellationToken::new(),
-            gone: CancellationToken::new(),
-            starting: TaskTracker::new(),
-            parts: Mutex::new(Parts { sandbox: None, containers }),
+            finished: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+            parts: Mutex::new(PodParts { sandbox: None, containers }),
         }
     }
 
-    /// The pod's node.
+    /// Returns the name of the pod's node.
     pub(in crate::targets::local::control) fn node(&self) -> &str {
         &self.node
     }
 
-    /// The container as it is now.
+    /// Returns the latest run of a container, or `None` if it was never started.
     pub(in crate::targets::local::control) fn container(&self, name: &str) -> Option<Instance> {
         self.parts().containers.get(name).cloned()
     }
 
-    /// Its containers that run.
+    /// Returns the main process of each running container.
     pub(in crate::targets::local::control) fn running(&self) -> Vec<Running> {
         self.parts().containers.values().filter_map(|instance| instance.running.clone()).collect()
     }
 
-    /// Starts a container's process; it cannot be forgotten, even if the caller is cancelled.
+    /// Starts a container's process. The process is tracked even if the caller is cancelled.
     pub(in super::super) async fn start(
         self: &Arc<Self>,
         sandbox: Arc<Sandbox>,
@@ -84,53 +98,59 @@ impl PodRuntime {
         spec: ContainerSpec,
     ) -> Result<Running, StartError> {
         let runtime = self.clone();
-        let (name, log) = (name.to_owned(), spec.log.clone());
-        let started = self.starting.spawn(async move {
+        let name = name.to_owned();
+        let log = spec.log.clone();
+        let task = self.tasks.spawn(async move {
             let started = sandbox.start(spec).await;
-            let mut parts = runtime.parts();
-            let before = parts.containers.remove(&name);
-            let previous = before.filter(|before| before.log != log).map(|before| before.log);
-            if let Ok(running) = &started
-                && runtime.power.is_cancelled()
-                && let Err(error) = running.signal(Signal::SIGKILL)
-            {
-                tracing::warn!(%error, container = name, "not killed");
-            }
-            parts.containers.insert(
-                name,
-                Instance { running: started.as_ref().ok().cloned(), restarts, log, previous },
-            );
-            drop(parts);
+            runtime.record_start(name, started.as_ref().ok().cloned(), restarts, log);
             started
         });
-        started.await.map_err(io::Error::other)?
+        task.await.map_err(io::Error::other)?
     }
 
-    /// Makes the pod's sandbox; it cannot be forgotten, even if the caller is cancelled.
+    /// Records a new run of a container. `running` is `None` if the process failed to start.
+    fn record_start(&self, name: String, running: Option<Running>, restarts: u32, log: PathBuf) {
+        let mut parts = self.parts();
+        let replaced = parts.containers.remove(&name);
+        let previous = replaced.map(|instance| instance.log).filter(|old_log| *old_log != log);
+
+        // The node may have lost power while the process was starting.
+        if let Some(running) = &running
+            && self.power.is_cancelled()
+            && let Err(error) = running.signal(Signal::SIGKILL)
+        {
+            tracing::warn!(%error, container = name, "not killed");
+        }
+
+        parts.containers.insert(name, Instance { running, restarts, log, previous });
+    }
+
+    /// Creates the pod's sandbox. The sandbox is tracked even if the caller is cancelled.
     pub(super) async fn make_sandbox(
         self: &Arc<Self>,
         network: &Arc<Network>,
         hostname: String,
         address: Option<Ipv4Addr>,
     ) -> Result<Arc<Sandbox>, TargetError> {
-        let (runtime, network) = (self.clone(), network.clone());
-        let made = self.starting.spawn(async move {
+        let runtime = self.clone();
+        let network = network.clone();
+        let task = self.tasks.spawn(async move {
             let sandbox = Sandbox::create(&network, &hostname, address).await?;
             runtime.parts().sandbox = Some(sandbox.clone());
             Ok(sandbox)
         });
-        made.await.map_err(|error| TargetError::broken("making a sandbox", error))?
+        task.await.map_err(|error| TargetError::broken("making a sandbox", error))?
     }
 
-    /// Works on the disk; waited for, even if the caller is cancelled.
+    /// Runs blocking disk work. The cleanup waits for it even if the caller is cancelled.
     pub(super) async fn on_disk<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        self.starting.spawn_blocking(work).await.map_err(io::Error::other)?
+        self.tasks.spawn_blocking(work).await.map_err(io::Error::other)?
     }
 
-    /// The process has ended and is cleared away.
+    /// Forgets the process of a container that has exited.
     pub(in super::super) fn ended(&self, name: &str) {
         if let Some(instance) = self.parts().containers.get_mut(name) {
             instance.running = None;
@@ -142,7 +162,7 @@ impl PodRuntime {
         self.power.cancelled().await;
     }
 
-    /// Takes the pod off the network, so that nobody hears of what comes next.
+    /// Takes the pod off the network, so that its peers do not see its connections close.
     pub(in super::super) async fn unplug(&self) {
         let sandbox = self.parts().sandbox.clone();
         if let Some(sandbox) = sandbox
@@ -152,50 +172,41 @@ impl PodRuntime {
         }
     }
 
-    /// Ends every process at once.
+    /// Cuts the power and sends SIGKILL to every container, without waiting.
     pub(in super::super) fn kill(&self) {
         self.power.cancel();
         for instance in self.parts().containers.values() {
-            if let Some(Err(error)) =
-                instance.running.as_ref().map(|running| running.signal(Signal::SIGKILL))
+            if let Some(running) = &instance.running
+                && let Err(error) = running.signal(Signal::SIGKILL)
             {
                 tracing::warn!(%error, "not killed");
             }
         }
     }
 
-    /// Takes power and waits until nothing of the pod runs.
+    /// Cuts the power and waits until nothing of the pod runs.
     pub(in super::super) async fn power_off(&self) {
         self.kill();
-        self.gone.cancelled().await;
+        self.finished.cancelled().await;
     }
 
     /// Whether nothing of the pod runs any more.
     pub(in super::super) fn is_gone(&self) -> bool {
-        self.gone.is_cancelled()
+        self.finished.is_cancelled()
     }
 
-    /// Nothing of the pod runs any more.
+    /// Announces that nothing of the pod runs any more.
     pub(super) fn gone(&self) {
-        self.gone.cancel();
+        self.finished.cancel();
     }
 
-    /// Ends what runs and gives back what it used; logs stay.
+    /// Stops and removes all containers and the sandbox. The logs stay.
     pub(super) async fn end_all(&self) {
-        self.starting.close();
-        self.starting.wait().await;
-        let (sandbox, running): (_, Vec<Running>) = {
-            let mut parts = self.parts();
-            (
-                parts.sandbox.take(),
-                parts
-                    .containers
-                    .values_mut()
-                    .filter_map(|instance| instance.running.take())
-                    .collect(),
-            )
-        };
-        for running in running {
+        self.tasks.close();
+        self.tasks.wait().await;
+
+        let LiveParts { sandbox, processes } = self.take_live_parts();
+        for running in processes {
             if let Err(error) = running.remove().await {
                 tracing::warn!(%error, "a container was not removed");
             }
@@ -207,7 +218,15 @@ impl PodRuntime {
         }
     }
 
-    fn parts(&self) -> MutexGuard<'_, Parts> {
+    fn take_live_parts(&self) -> LiveParts {
+        let mut parts = self.parts();
+        let sandbox = parts.sandbox.take();
+        let processes =
+            parts.containers.values_mut().filter_map(|instance| instance.running.take()).collect();
+        LiveParts { sandbox, processes }
+    }
+
+    fn parts(&self) -> MutexGuard<'_, PodParts> {
         self.parts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

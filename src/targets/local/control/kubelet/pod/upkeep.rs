@@ -1,95 +1,108 @@
-//! What a kubelet does for the volumes of a running pod from time to time: it renews the files of
-//! ConfigMaps and Secrets, and ends a pod whose emptyDir has grown beyond its limit.
+//! Maintains the volumes of a running pod periodically, as a kubelet does: refreshes the files of
+//! ConfigMaps and Secrets, and evicts the pod if an emptyDir exceeds its size limit.
 
-use super::{
-    super::{security, volumes::Wanted},
-    Level, Worker, list, text, volumes,
-};
+use super::{super::volumes::Wanted, Level, StopSender, Worker, list, text, volumes};
 use crate::{base::wait::pause, manifest::Quantity};
+use serde_json::Value;
 use std::{fs, future::pending, io, os::unix::fs::MetadataExt, path::Path, time::Duration};
-use tokio::{sync::watch, time::Instant};
 
-/// So many checks of the sizes come to one renewal of files: 10 seconds and a minute.
-const ROUNDS: u32 = 6;
-/// What a pod that is evicted gets to end.
-const GRACE: Duration = Duration::from_secs(1);
+/// The number of size checks per refresh of the files. A kubelet checks every 10 seconds and
+/// refreshes once a minute.
+const CHECKS_PER_REFRESH: u32 = 6;
+const EVICTION_GRACE_PERIOD: Duration = Duration::from_secs(1);
+/// The unit of a file's block count, in bytes.
+const BLOCK_SIZE: u64 = 512;
+
+/// The `sizeLimit` of an emptyDir.
+struct EmptyDirLimit<'a> {
+    volume_name: &'a str,
+    /// The limit as it is written in the manifest, such as `1Gi`.
+    as_written: &'a str,
+    bytes: u64,
+}
 
 impl Worker {
-    /// Goes on until the pod's end.
-    pub(super) async fn keep_volumes(&self, stop: &watch::Sender<Option<Instant>>) {
-        let limits: Vec<(&str, &str, u64)> =
-            list(&self.pod, "/spec/volumes").iter().filter_map(limit).collect();
+    /// Maintains the volumes for as long as the pod runs.
+    pub(super) async fn keep_volumes(&self, stop: &StopSender) {
+        let limits: Vec<EmptyDirLimit<'_>> =
+            list(&self.pod, "/spec/volumes").iter().filter_map(size_limit).collect();
+
         for round in 1_u32.. {
             pause(self.cluster.options.upkeep).await;
-            let Some(made) = self.volumes.get() else { continue };
-            for (name, limit, bytes) in &limits {
-                let Some(path) = made.get(*name).map(|volume| volume.path.clone()) else {
-                    continue;
-                };
-                let used = self.runtime.on_disk(move || size(&path)).await.unwrap_or(0);
-                if used > *bytes {
-                    let message =
-                        format!("Usage of EmptyDir volume {name:?} exceeds the limit {limit:?}. ");
-                    self.record_event(Level::Warning, "Evicted", &message);
-                    self.fail(stop, "Evicted", message, GRACE);
+            let Some(prepared) = self.volumes.get() else { continue };
+
+            for limit in &limits {
+                let Some(volume) = prepared.get(limit.volume_name) else { continue };
+                let path = volume.path.clone();
+                let used = self.runtime.on_disk(move || disk_usage(&path)).await.unwrap_or(0);
+                if used > limit.bytes {
+                    self.evict(stop, limit);
                     return pending().await;
                 }
             }
-            if round % ROUNDS == 0 {
-                self.renew_files().await;
+
+            if round % CHECKS_PER_REFRESH == 0 {
+                self.refresh_files().await;
             }
         }
     }
 
-    /// Writes the files of ConfigMaps and Secrets as they are now; of an object that is gone the
-    /// old ones stay.
-    async fn renew_files(&self) {
-        let (Some(pod), Some(made)) = (self.live_pod(), self.volumes.get()) else { return };
-        let Ok(wanted) = volumes::wanted(&self.cluster.store, &self.cluster.options.name, &pod)
+    fn evict(&self, stop: &StopSender, limit: &EmptyDirLimit<'_>) {
+        let message = format!(
+            "Usage of EmptyDir volume {:?} exceeds the limit {:?}. ",
+            limit.volume_name, limit.as_written
+        );
+        self.record_event(Level::Warning, "Evicted", &message);
+        self.fail(stop, "Evicted", message, EVICTION_GRACE_PERIOD);
+    }
+
+    /// Writes the current content of ConfigMaps and Secrets into their volumes. The old files stay
+    /// if an object has been deleted.
+    async fn refresh_files(&self) {
+        let Some(pod) = self.live_pod() else { return };
+        let Some(prepared) = self.volumes.get() else { return };
+        let Ok(plans) = volumes::wanted(&self.cluster.store, &self.cluster.options.name, &pod)
         else {
             return;
         };
-        let group = security::fs_group(&self.pod).filter(|_| super::super::has_users());
-        for (name, wanted) in wanted {
-            let (Wanted::Files { files }, Some(path)) =
-                (wanted, made.get(&name).map(|volume| volume.path.clone()))
-            else {
-                continue;
-            };
-            if let Err(error) =
-                self.runtime.on_disk(move || volumes::renew(&path, &files, group)).await
-            {
-                self.record_event_once(
-                    Level::Warning,
-                    "FailedMount",
-                    &format!("MountVolume.SetUp failed for volume {name:?} : {error}"),
-                );
+
+        let group = self.volume_group();
+        for (name, plan) in plans {
+            let Wanted::Files { files } = plan else { continue };
+            let Some(volume) = prepared.get(&name) else { continue };
+
+            let path = volume.path.clone();
+            let written = self.runtime.on_disk(move || volumes::renew(&path, &files, group)).await;
+            if let Err(error) = written {
+                let message = format!("MountVolume.SetUp failed for volume {name:?} : {error}");
+                self.record_event_once(Level::Warning, "FailedMount", &message);
             }
         }
     }
 }
 
-/// Name, limit as written and limit in bytes of an emptyDir that has one.
-fn limit(volume: &serde_json::Value) -> Option<(&str, &str, u64)> {
+/// Returns the size limit of a volume, or `None` unless it is an emptyDir that has one.
+fn size_limit(volume: &Value) -> Option<EmptyDirLimit<'_>> {
     let limit = volume.pointer("/emptyDir/sizeLimit")?;
-    let bytes = Quantity::of_limit(limit)?.units();
-    Some((text(volume, "/name"), limit.as_str().unwrap_or_default(), bytes))
+    Some(EmptyDirLimit {
+        volume_name: text(volume, "/name"),
+        as_written: limit.as_str().unwrap_or_default(),
+        bytes: Quantity::of_limit(limit)?.units(),
+    })
 }
 
-/// The bytes that a folder takes on its disk.
-fn size(path: &Path) -> io::Result<u64> {
+/// Returns the number of bytes that a folder's contents occupy on disk.
+fn disk_usage(folder: &Path) -> io::Result<u64> {
     let mut total = 0;
-    for entry in fs::read_dir(path)? {
-        // A file may go while its folder is read.
-        let Ok(about) = entry
-            .as_ref()
-            .map_err(|error| io::Error::from(error.kind()))
-            .and_then(fs::DirEntry::metadata)
-        else {
-            continue;
-        };
-        total += about.blocks() * 512
-            + if about.is_dir() { size(&entry?.path()).unwrap_or(0) } else { 0 };
+    for entry in fs::read_dir(folder)? {
+        // A file may be removed while its folder is read.
+        let Ok(entry) = entry else { continue };
+        let Ok(metadata) = entry.metadata() else { continue };
+
+        total += metadata.blocks() * BLOCK_SIZE;
+        if metadata.is_dir() {
+            total += disk_usage(&entry.path()).unwrap_or(0);
+        }
     }
     Ok(total)
 }

@@ -1,5 +1,7 @@
-//! Gives Compose services one writable copy of each bound file or folder. It outlives their
-//! containers, as the original does.
+//! Emulates the bind mounts of Compose services.
+//!
+//! A bind-mounted file or folder arrives here as an annotated ConfigMap. The services get one
+//! writable copy of it, which outlives their containers as the original would.
 
 use super::super::super::{
     super::runtime::{Mount, storage},
@@ -17,10 +19,11 @@ use std::{
     sync::{Mutex, PoisonError},
 };
 
-/// No container may start on a copy that is still being filled.
+/// Held while a copy is filled, so that no container starts on an incomplete copy.
 static FILLING: Mutex<()> = Mutex::new(());
 
-/// Puts the copies in place of the ConfigMaps that a main container mounts.
+/// Redirects the bind mounts of a main container from their ConfigMaps to the copies. `owner` is
+/// the UID and GID of the container's process.
 pub(in super::super) fn mount_copies(
     store: &Store,
     cluster: &str,
@@ -33,56 +36,71 @@ pub(in super::super) fn mount_copies(
         return Ok(());
     }
 
-    let namespace = text(pod, "/metadata/namespace");
-    for entry in list(container, "/volumeMounts") {
-        let Some(volume) =
-            list(pod, "/spec/volumes").iter().find(|volume| volume["name"] == entry["name"])
-        else {
-            continue;
-        };
-        let Some(object) =
-            store.get(&key_of("ConfigMap", namespace, text(volume, "/configMap/name")))
-        else {
-            continue;
-        };
-        let Some((path, files)) =
-            object["metadata"]["annotations"][BOUND_PATH].as_str().zip(object["data"].as_object())
-        else {
-            continue;
-        };
-        let Some(mount) =
-            mounts.iter_mut().find(|mount| mount.target == Path::new(text(entry, "/mountPath")))
-        else {
-            continue;
-        };
-        let single = entry["subPath"].as_str();
-        if files.keys().any(|name| name.contains('/') || name == "..")
-            || single.is_some_and(|name| !files.contains_key(name))
-        {
-            continue;
+    for volume_mount in list(container, "/volumeMounts") {
+        let target = Path::new(text(volume_mount, "/mountPath"));
+        if let Some(mount) = mounts.iter_mut().find(|mount| mount.target == target) {
+            redirect_to_copy(store, cluster, pod, volume_mount, owner, mount)?;
         }
-
-        // An edit gives a new copy. The folder of a single file is never mounted, so no container
-        // can put a link in the file's place.
-        let mut hasher = DefaultHasher::new();
-        (namespace, path, single, object["data"].to_string()).hash(&mut hasher);
-        let mode = volume["configMap"]["defaultMode"]
-            .as_u64()
-            .and_then(|mode| u32::try_from(mode).ok())
-            .unwrap_or(0o644);
-        let folder = copy(cluster, hasher.finish(), files, mode)?;
-
-        mount.read_only = entry["readOnly"] == true;
-        if !mount.read_only {
-            give(&folder, files, owner)?;
-        }
-        mount.source = single.map_or_else(|| folder.clone(), |name| folder.join(name));
     }
     Ok(())
 }
 
-/// The folder with these files. Only the first call fills it.
-fn copy(cluster: &str, id: u64, files: &Map<String, Value>, mode: u32) -> io::Result<PathBuf> {
+/// Points `mount` at the copy if `volume_mount` stands for a bind mount. Otherwise does nothing.
+fn redirect_to_copy(
+    store: &Store,
+    cluster: &str,
+    pod: &Value,
+    volume_mount: &Value,
+    owner: (u32, u32),
+    mount: &mut Mount,
+) -> io::Result<()> {
+    let namespace = text(pod, "/metadata/namespace");
+    let volumes = list(pod, "/spec/volumes");
+    let Some(volume) = volumes.iter().find(|volume| volume["name"] == volume_mount["name"]) else {
+        return Ok(());
+    };
+    let key = key_of("ConfigMap", namespace, text(volume, "/configMap/name"));
+    let Some(config_map) = store.get(&key) else { return Ok(()) };
+    let Some(host_path) = config_map["metadata"]["annotations"][BOUND_PATH].as_str() else {
+        return Ok(());
+    };
+    let Some(files) = config_map["data"].as_object() else { return Ok(()) };
+
+    let single_file = volume_mount["subPath"].as_str();
+    let has_unsafe_name = files.keys().any(|name| name.contains('/') || name == "..");
+    let is_file_missing = single_file.is_some_and(|name| !files.contains_key(name));
+    if has_unsafe_name || is_file_missing {
+        return Ok(());
+    }
+
+    // The content is part of the ID, so an edit gives a new copy. A single file gets a folder of
+    // its own that is never mounted, so no container can replace the file with a symlink.
+    let mut hasher = DefaultHasher::new();
+    (namespace, host_path, single_file, config_map["data"].to_string()).hash(&mut hasher);
+    let mode = volume["configMap"]["defaultMode"]
+        .as_u64()
+        .and_then(|mode| u32::try_from(mode).ok())
+        .unwrap_or(0o644);
+    let folder = ensure_copy(cluster, hasher.finish(), files, mode)?;
+
+    mount.read_only = volume_mount["readOnly"] == true;
+    if !mount.read_only {
+        assign_owner(&folder, files, owner)?;
+    }
+    mount.source = match single_file {
+        Some(name) => folder.join(name),
+        None => folder,
+    };
+    Ok(())
+}
+
+/// Returns the folder of the copy with this ID. Only the first call creates and fills it.
+fn ensure_copy(
+    cluster: &str,
+    id: u64,
+    files: &Map<String, Value>,
+    mode: u32,
+) -> io::Result<PathBuf> {
     let _filling = FILLING.lock().unwrap_or_else(PoisonError::into_inner);
     let folder = storage::directory(&format!("{cluster}/bound"), 0o755)?.join(format!("{id:x}"));
     if folder.exists() {
@@ -99,16 +117,22 @@ fn copy(cluster: &str, id: u64, files: &Map<String, Value>, mode: u32) -> io::Re
     Ok(folder)
 }
 
-/// A path of the host is taken to belong to the first user other than root that may write to it. It
-/// follows no link.
-fn give(folder: &Path, files: &Map<String, Value>, (user, group): (u32, u32)) -> io::Result<()> {
-    if user == 0 || fs::metadata(folder)?.uid() != 0 {
+/// Gives a copy to the first non-root user that mounts it writable, on the assumption that this
+/// user owns the path on the host. Symlinks are not followed.
+fn assign_owner(
+    folder: &Path,
+    files: &Map<String, Value>,
+    (uid, gid): (u32, u32),
+) -> io::Result<()> {
+    if uid == 0 || fs::metadata(folder)?.uid() != 0 {
         return Ok(());
     }
-    for file in
-        files.keys().map(|name| folder.join(name)).filter(|file| file.symlink_metadata().is_ok())
-    {
-        lchown(file, Some(user), Some(group))?;
+
+    for name in files.keys() {
+        let file = folder.join(name);
+        if file.symlink_metadata().is_ok() {
+            lchown(file, Some(uid), Some(gid))?;
+        }
     }
-    lchown(folder, Some(user), Some(group))
+    lchown(folder, Some(uid), Some(gid))
 }

@@ -1,5 +1,5 @@
-//! Volumes whose files come from the API: ConfigMap, Secret, downward API, and several of them
-//! projected into one.
+//! Computes and writes the files of volumes whose content comes from the API: `configMap`,
+//! `secret`, `downwardAPI` and `projected`.
 
 use super::super::{
     super::{
@@ -18,30 +18,49 @@ use std::{
     slice,
 };
 
-/// One file.
+const DEFAULT_FILE_MODE: u32 = 0o644;
+const DIRECTORY_MODE: u32 = 0o755;
+/// The mode bits that an `fsGroup` adds to a file: read access for the owner and the group.
+const GROUP_FILE_BITS: u32 = 0o440;
+/// The mode bits that an `fsGroup` adds to a directory: setgid, and read and search access.
+const GROUP_DIRECTORY_BITS: u32 = 0o2550;
+/// The symlink in a volume that points to the directory with the current files.
+const DATA_LINK: &str = "..data";
+
+/// One file of a volume.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in super::super) struct Content {
+    /// The path relative to the volume.
     pub(super) path: String,
     pub(super) bytes: Vec<u8>,
     pub(super) mode: u32,
 }
 
-/// The files of a volume; the error is the kubelet's.
+/// Returns the files of a volume. The error is the kubelet's message.
 pub(super) fn of(store: &Store, pod: &Value, volume: &Value) -> Result<Vec<Content>, String> {
     let projected = &volume["projected"];
-    // A volume of one source is as a projection of it alone.
-    let sources =
+    // Any other volume is treated as a projection with a single source.
+    let projections =
         if projected.is_null() { slice::from_ref(volume) } else { list(projected, "/sources") };
-    let default = mode(projected, "/defaultMode", 0o644);
+    let volume_mode = mode_or(projected, "/defaultMode", DEFAULT_FILE_MODE);
+
     let mut files: Vec<Content> = Vec::new();
-    for one in sources {
-        for kind in ["configMap", "secret", "downwardAPI"]
-            .into_iter()
-            .filter(|kind| has(one, &format!("/{kind}")))
-        {
-            for file in
-                source(store, pod, kind, &one[kind], mode(&one[kind], "/defaultMode", default))?
-            {
+    for projection in projections {
+        for kind in ["configMap", "secret", "downwardAPI"] {
+            if !has(projection, &format!("/{kind}")) {
+                continue;
+            }
+
+            let source = &projection[kind];
+            let default_mode = mode_or(source, "/defaultMode", volume_mode);
+            let source_files = if kind == "downwardAPI" {
+                downward_api_files(pod, source, default_mode)?
+            } else {
+                object_files(store, pod, kind, source, default_mode)?
+            };
+
+            // A later file replaces an earlier one with the same path.
+            for file in source_files {
                 files.retain(|other| other.path != file.path);
                 files.push(file);
             }
@@ -50,186 +69,222 @@ pub(super) fn of(store: &Store, pod: &Value, volume: &Value) -> Result<Vec<Conte
     Ok(files)
 }
 
-fn mode(of: &Value, field: &str, default: u32) -> u32 {
-    number(of, field).and_then(|mode| u32::try_from(mode).ok()).unwrap_or(default)
+fn mode_or(object: &Value, pointer: &str, default: u32) -> u32 {
+    number(object, pointer).and_then(|mode| u32::try_from(mode).ok()).unwrap_or(default)
 }
 
-fn source(
+/// Returns the file that an entry of `items` describes.
+fn item_file(item: &Value, bytes: Vec<u8>, default_mode: u32) -> Content {
+    let path = text(item, "/path").to_owned();
+    Content { path, bytes, mode: mode_or(item, "/mode", default_mode) }
+}
+
+fn downward_api_files(
+    pod: &Value,
+    source: &Value,
+    default_mode: u32,
+) -> Result<Vec<Content>, String> {
+    let mut files = Vec::new();
+    for item in list(source, "/items") {
+        let value = if has(item, "/fieldRef") {
+            fields::field(pod, text(item, "/fieldRef/fieldPath"))?
+        } else {
+            fields::resource(pod, &Value::Null, &item["resourceFieldRef"])?
+        };
+        files.push(item_file(item, value.into_bytes(), default_mode));
+    }
+    Ok(files)
+}
+
+/// Returns the files of a source whose `kind` is `configMap` or `secret`.
+fn object_files(
     store: &Store,
     pod: &Value,
     kind: &str,
     source: &Value,
-    default: u32,
+    default_mode: u32,
 ) -> Result<Vec<Content>, String> {
-    if kind == "downwardAPI" {
-        return list(source, "/items")
-            .iter()
-            .map(|item| {
-                let value = if has(item, "/fieldRef") {
-                    fields::field(pod, text(item, "/fieldRef/fieldPath"))?
-                } else {
-                    fields::resource(pod, &Value::Null, &item["resourceFieldRef"])?
-                };
-                Ok(Content {
-                    path: text(item, "/path").to_owned(),
-                    bytes: value.into_bytes(),
-                    mode: mode(item, "/mode", default),
-                })
-            })
-            .collect();
-    }
-    let (object_kind, name) = match kind {
-        "secret" => (
-            "Secret",
-            source
-                .get("secretName")
-                .or(source.get("name"))
-                .and_then(Value::as_str)
-                .unwrap_or_default(),
-        ),
-        _ => ("ConfigMap", text(source, "/name")),
-    };
-    let optional = source["optional"] == true;
+    let is_secret = kind == "secret";
+    let is_optional = source["optional"] == true;
+    let object_kind = if is_secret { "Secret" } else { "ConfigMap" };
+    let name = if is_secret { secret_name(source) } else { text(source, "/name") };
+
     let namespace = text(pod, "/metadata/namespace");
-    let Some(object) = store.get(&key_of(object_kind, namespace, name)) else {
-        return if optional {
-            Ok(Vec::new())
-        } else {
-            Err(format!("{} {name:?} not found", object_kind.to_lowercase()))
-        };
+    let object = match store.get(&key_of(object_kind, namespace, name)) {
+        Some(object) => object,
+        None if is_optional => return Ok(Vec::new()),
+        None => return Err(format!("{} {name:?} not found", object_kind.to_lowercase())),
     };
-    // Admission takes nothing into a Secret that is no base64.
-    let plain = |value: &Value| {
-        if kind == "secret" {
-            bytes(value).unwrap_or_default()
-        } else {
-            value.as_str().unwrap_or_default().as_bytes().to_vec()
-        }
-    };
-    let find = |key: &str| {
-        let data = object["data"].get(key).map(plain);
-        data.or_else(|| object["binaryData"].get(key).and_then(bytes))
-    };
+
     let items = list(source, "/items");
     if items.is_empty() {
-        let keys = ["data", "binaryData"]
-            .into_iter()
-            .flat_map(|field| object[field].as_object().into_iter().flatten().map(|(key, _)| key));
-        return Ok(keys
-            .filter_map(|key| Some(Content { path: key.clone(), bytes: find(key)?, mode: default }))
-            .collect());
+        return Ok(file_for_each_key(&object, is_secret, default_mode));
     }
+
     let mut files = Vec::new();
     for item in items {
         let key = text(item, "/key");
-        match find(key) {
-            Some(bytes) => files.push(Content {
-                path: text(item, "/path").to_owned(),
-                bytes,
-                mode: mode(item, "/mode", default),
-            }),
-            None if optional => {}
+        match read_key(&object, is_secret, key) {
+            Some(bytes) => files.push(item_file(item, bytes, default_mode)),
+            None if is_optional => {}
             None => {
-                return Err(format!(
-                    "references non-existent {} key: {key}",
-                    if kind == "secret" { "secret" } else { "config" }
-                ));
+                let noun = if is_secret { "secret" } else { "config" };
+                return Err(format!("references non-existent {noun} key: {key}"));
             }
         }
     }
     Ok(files)
 }
 
-/// Writes the files as the kubelet does: a directory of their own behind `..data`, and a link to
-/// each. Where they are there already, nothing happens; else the new ones take the place of the old
-/// at once.
+/// A `secret` volume names its Secret in `secretName`, and a projection in `name`.
+fn secret_name(source: &Value) -> &str {
+    let name = source.get("secretName").or(source.get("name"));
+    name.and_then(Value::as_str).unwrap_or_default()
+}
+
+fn file_for_each_key(object: &Value, is_secret: bool, mode: u32) -> Vec<Content> {
+    let mut files = Vec::new();
+    for field in ["data", "binaryData"] {
+        let Some(entries) = object[field].as_object() else { continue };
+        for key in entries.keys() {
+            if let Some(bytes) = read_key(object, is_secret, key) {
+                files.push(Content { path: key.clone(), bytes, mode });
+            }
+        }
+    }
+    files
+}
+
+/// Returns the decoded value of a key of a ConfigMap or Secret, or `None` if the key is missing.
+fn read_key(object: &Value, is_secret: bool, key: &str) -> Option<Vec<u8>> {
+    match object["data"].get(key) {
+        // Admission rejects a Secret with invalid base64.
+        Some(value) if is_secret => Some(bytes(value).unwrap_or_default()),
+        Some(value) => Some(value.as_str().unwrap_or_default().as_bytes().to_vec()),
+        None => object["binaryData"].get(key).and_then(bytes),
+    }
+}
+
+/// Writes the files into a volume as the kubelet does, unless they are up to date.
+///
+/// The files go into a new directory, to which the symlink `..data` is then switched atomically.
+/// Each top-level name in the volume is a symlink into `..data`. `group` is the pod's `fsGroup`.
 pub(in super::super) fn write(
     volume: &Path,
     files: &[Content],
     group: Option<u32>,
 ) -> io::Result<()> {
-    let data = volume.join("..data");
-    let old = fs::read_link(&data).ok();
-    if old.is_some()
-        && files
-            .iter()
-            .all(|file| fs::read(data.join(&file.path)).is_ok_and(|bytes| bytes == file.bytes))
-        && count(&data)? == files.len()
-    {
+    let data_link = volume.join(DATA_LINK);
+    let old_name = fs::read_link(&data_link).ok();
+    if old_name.is_some() && is_up_to_date(&data_link, files)? {
         return Ok(());
     }
-    let number =
-        old.as_ref().and_then(|old| old.extension()?.to_str()?.parse::<u32>().ok()).unwrap_or(0)
-            + 1;
-    let dated = format!("..2006_01_02_15_04_05.{number:09}");
-    let place = volume.join(&dated);
-    if place.exists() {
-        fs::remove_dir_all(&place)?;
+
+    let generation = old_name.as_deref().and_then(parse_generation).unwrap_or(0) + 1;
+    let new_name = format!("..2006_01_02_15_04_05.{generation:09}");
+    let directory = volume.join(&new_name);
+    if directory.exists() {
+        fs::remove_dir_all(&directory)?;
     }
-    make_directory(&place, group)?;
-    own(volume, group, 0o755)?;
+    make_directory(&directory, group)?;
+    set_directory_access(volume, group)?;
+
     for file in files {
-        let relative = Path::new(&file.path);
-        if !relative.components().all(|component| matches!(component, Component::Normal(_))) {
-            return Err(io::Error::new(
-                io::ErrorKind::InvalidInput,
-                format!("{:?} is no path of a volume's file", file.path),
-            ));
+        write_file(&directory, file, group)?;
+        if let Some(Component::Normal(top_level)) = Path::new(&file.path).components().next() {
+            ensure_symlink(&Path::new(DATA_LINK).join(top_level), &volume.join(top_level))?;
         }
-        let mut parent = place.clone();
-        for component in relative.parent().into_iter().flat_map(Path::components) {
+    }
+
+    let temporary_link = volume.join("..data_tmp");
+    ensure_symlink(Path::new(&new_name), &temporary_link)?;
+    fs::rename(temporary_link, data_link)?;
+
+    if let Some(old_name) = old_name {
+        remove_dangling_symlinks(volume)?;
+        fs::remove_dir_all(volume.join(old_name))?;
+    }
+    Ok(())
+}
+
+/// Whether the directory holds exactly these files, with the same content.
+fn is_up_to_date(directory: &Path, files: &[Content]) -> io::Result<bool> {
+    for file in files {
+        let is_equal = fs::read(directory.join(&file.path)).is_ok_and(|bytes| bytes == file.bytes);
+        if !is_equal {
+            return Ok(false);
+        }
+    }
+    Ok(count_files(directory)? == files.len())
+}
+
+/// Reads the counter at the end of a data directory's name.
+fn parse_generation(name: &Path) -> Option<u32> {
+    name.extension()?.to_str()?.parse().ok()
+}
+
+/// Writes one file below `directory`, and creates its parent directories.
+fn write_file(directory: &Path, file: &Content, group: Option<u32>) -> io::Result<()> {
+    let relative = Path::new(&file.path);
+    if !relative.components().all(|component| matches!(component, Component::Normal(_))) {
+        let message = format!("{:?} is no path of a volume's file", file.path);
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
+    }
+
+    if let Some(relative_parent) = relative.parent() {
+        let mut parent = directory.to_owned();
+        for component in relative_parent.components() {
             parent.push(component);
             if !parent.exists() {
                 make_directory(&parent, group)?;
             }
         }
-        let path = place.join(relative);
-        fs::write(&path, &file.bytes)?;
-        // What belongs to a group is readable by it, whatever the mode says.
-        let mode = if group.is_some() { file.mode | 0o440 } else { file.mode };
-        chown(&path, None, group)?;
-        fs::set_permissions(&path, Permissions::from_mode(mode & 0o7777))?;
-        if let Some(Component::Normal(first)) = relative.components().next() {
-            link(&Path::new("..data").join(first), &volume.join(first))?;
-        }
     }
-    let new = volume.join("..data_tmp");
-    link(Path::new(&dated), &new)?;
-    fs::rename(new, data)?;
-    if let Some(old) = old {
-        for entry in fs::read_dir(volume)? {
-            let path = entry?.path();
-            // A link to a file that is no more.
-            if fs::symlink_metadata(&path)?.is_symlink() && !path.exists() {
-                fs::remove_file(path)?;
-            }
+
+    let path = directory.join(relative);
+    fs::write(&path, &file.bytes)?;
+    // The group can read its files, whatever their mode says.
+    let mode = if group.is_some() { file.mode | GROUP_FILE_BITS } else { file.mode };
+    chown(&path, None, group)?;
+    fs::set_permissions(&path, Permissions::from_mode(mode & 0o7777))
+}
+
+/// Removes the symlinks to files that the volume no longer has.
+fn remove_dangling_symlinks(volume: &Path) -> io::Result<()> {
+    for entry in fs::read_dir(volume)? {
+        let path = entry?.path();
+        if fs::symlink_metadata(&path)?.is_symlink() && !path.exists() {
+            fs::remove_file(path)?;
         }
-        fs::remove_dir_all(volume.join(old))?;
     }
     Ok(())
 }
 
-/// How many files lie in a folder and below.
-fn count(folder: &Path) -> io::Result<usize> {
-    fs::read_dir(folder)?.try_fold(0, |sum, entry| {
+/// Counts the files in a directory and its subdirectories.
+fn count_files(directory: &Path) -> io::Result<usize> {
+    let mut count = 0;
+    for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        Ok(sum + if entry.file_type()?.is_dir() { count(&entry.path())? } else { 1 })
-    })
+        count += if entry.file_type()?.is_dir() { count_files(&entry.path())? } else { 1 };
+    }
+    Ok(count)
 }
 
 fn make_directory(path: &Path, group: Option<u32>) -> io::Result<()> {
-    DirBuilder::new().mode(0o755).create(path)?;
-    own(path, group, 0o755)
+    DirBuilder::new().mode(DIRECTORY_MODE).create(path)?;
+    set_directory_access(path, group)
 }
 
-fn own(path: &Path, group: Option<u32>, mode: u32) -> io::Result<()> {
+/// Sets the group and the mode of a directory.
+fn set_directory_access(path: &Path, group: Option<u32>) -> io::Result<()> {
     chown(path, None, group)?;
-    let mode = if group.is_some() { mode | 0o2550 } else { mode };
+    let mode = if group.is_some() { DIRECTORY_MODE | GROUP_DIRECTORY_BITS } else { DIRECTORY_MODE };
     fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
-fn link(to: &Path, at: &Path) -> io::Result<()> {
-    match symlink(to, at) {
+/// Creates a symlink, unless `link` exists already.
+fn ensure_symlink(target: &Path, link: &Path) -> io::Result<()> {
+    match symlink(target, link) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         other => other,
     }

@@ -1,5 +1,8 @@
 //! A pod's volumes as directories of this machine: made, filled, owned as the pod's security
 //! context asks.
+//!
+//! [`wanted`] plans the volumes from the objects in the store, [`make`] creates them on disk, and
+//! [`mounts`] maps them into a container.
 
 pub(super) mod bound;
 mod content;
@@ -21,233 +24,290 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, Permissions},
     io,
-    os::unix::fs::{PermissionsExt, chown},
+    os::unix::fs::{MetadataExt, PermissionsExt, chown},
     path::{Component, Path, PathBuf},
-    sync::Arc,
 };
 
-/// A volume that is there.
+/// The mode of a directory that only its owner can write to.
+const OWNER_WRITABLE: u32 = 0o755;
+/// The mode of a directory that every user can write to.
+const WORLD_WRITABLE: u32 = 0o777;
+
+/// A volume that has been created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Volume {
-    /// On this machine.
+    /// The volume's directory on this machine.
     pub(super) path: PathBuf,
-    /// The whole volume may only be read.
+    /// Whether every mount of the volume is read-only.
     pub(super) read_only: bool,
 }
 
-/// What kind of directory a volume needs; made from the store alone, carried out by [`make`].
+/// The kind of directory that a volume needs. It is derived from the store alone, and [`make`]
+/// creates it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Wanted {
-    /// Files from the API, read-only, replaced as a whole.
+    /// Read-only files from the API, which are replaced as a whole.
     Files { files: Vec<Content> },
-    /// A directory of the pod's own.
+    /// An emptyDir. `memory` is set for `medium: Memory`.
     Empty { memory: bool },
-    /// A directory of the node or of a disk, made with this mode where it is missing.
-    Kept { name: String, mode: u32, group: bool, read_only: bool, is_ext4: bool },
+    /// A directory of a node or a disk, which outlives the pod.
+    Kept {
+        /// The directory's name for the `storage` module.
+        name: String,
+        /// The mode that the directory gets if it has to be created.
+        mode: u32,
+        /// Whether the pod's `fsGroup` is applied to the directory.
+        takes_fs_group: bool,
+        read_only: bool,
+        /// Whether it stands for a file system of its own, which has a `lost+found`.
+        is_ext4: bool,
+    },
 }
 
-/// What the pod's volumes must be, by name; the error is the kubelet's reason to wait, with the
-/// volume's name.
+/// Plans the pod's volumes, by name. The error holds the name of a volume and the kubelet's reason
+/// to wait for it.
 pub(super) fn wanted(
     store: &Store,
     cluster: &str,
     pod: &Value,
 ) -> Result<BTreeMap<String, Wanted>, (String, String)> {
-    let mut volumes = BTreeMap::new();
+    let mut plans = BTreeMap::new();
     for volume in list(pod, "/spec/volumes") {
         let name = text(volume, "/name").to_owned();
-        let wanted = one(store, cluster, pod, volume).map_err(|why| (name.clone(), why))?;
-        volumes.insert(name, wanted);
+        let plan =
+            plan_volume(store, cluster, pod, volume).map_err(|reason| (name.clone(), reason))?;
+        plans.insert(name, plan);
     }
-    Ok(volumes)
+    Ok(plans)
 }
 
-fn one(store: &Store, cluster: &str, pod: &Value, volume: &Value) -> Result<Wanted, String> {
-    if has(volume, "/configMap")
-        || has(volume, "/secret")
-        || has(volume, "/downwardAPI")
-        || has(volume, "/projected")
-    {
+fn plan_volume(
+    store: &Store,
+    cluster: &str,
+    pod: &Value,
+    volume: &Value,
+) -> Result<Wanted, String> {
+    let api_sources = ["/configMap", "/secret", "/downwardAPI", "/projected"];
+    if api_sources.into_iter().any(|pointer| has(volume, pointer)) {
         return Ok(Wanted::Files { files: content::of(store, pod, volume)? });
     }
-    let node = text(pod, "/spec/nodeName");
+
     if has(volume, "/hostPath") {
-        let (kind, path) = (text(volume, "/hostPath/type"), text(volume, "/hostPath/path"));
-        if !matches!(kind, "" | "Directory" | "DirectoryOrCreate") {
-            return Err(format!(
-                "hostPath type check failed: {path} is not a {}",
-                kind.trim_end_matches("OrCreate").to_lowercase()
-            ));
-        }
-        return Ok(Wanted::Kept {
-            name: on_node(cluster, node, path),
-            mode: 0o755,
-            group: false,
-            read_only: false,
-            is_ext4: false,
-        });
+        return plan_host_path(cluster, text(pod, "/spec/nodeName"), volume);
     }
-    let Some(claim) = pods::claim_name(pod, volume) else {
-        return Ok(Wanted::Empty { memory: volume["emptyDir"]["medium"] == "Memory" });
+
+    match pods::claim_name(pod, volume) {
+        Some(claim_name) => plan_claim(store, cluster, pod, volume, &claim_name),
+        None => Ok(Wanted::Empty { memory: volume["emptyDir"]["medium"] == "Memory" }),
+    }
+}
+
+fn plan_host_path(cluster: &str, node: &str, volume: &Value) -> Result<Wanted, String> {
+    let path = text(volume, "/hostPath/path");
+    let path_type = text(volume, "/hostPath/type");
+    if !matches!(path_type, "" | "Directory" | "DirectoryOrCreate") {
+        let expected = path_type.trim_end_matches("OrCreate").to_lowercase();
+        return Err(format!("hostPath type check failed: {path} is not a {expected}"));
+    }
+
+    Ok(Wanted::Kept {
+        name: node_directory(cluster, node, path),
+        mode: OWNER_WRITABLE,
+        takes_fs_group: false,
+        read_only: false,
+        is_ext4: false,
+    })
+}
+
+/// Plans a volume that is backed by a PersistentVolumeClaim.
+fn plan_claim(
+    store: &Store,
+    cluster: &str,
+    pod: &Value,
+    volume: &Value,
+    claim_name: &str,
+) -> Result<Wanted, String> {
+    let key = key_of("PersistentVolumeClaim", text(pod, "/metadata/namespace"), claim_name);
+    let Some(claim) = store.get(&key) else {
+        return Err(format!("persistentvolumeclaim {claim_name:?} not found"));
     };
-    let key = key_of("PersistentVolumeClaim", text(pod, "/metadata/namespace"), &claim);
-    let claim =
-        store.get(&key).ok_or_else(|| format!("persistentvolumeclaim {claim:?} not found"))?;
     if claim["status"]["phase"] != "Bound" {
         return Err(format!("PVC {}/{} is not bound", key.namespace, key.name));
     }
-    let persistent =
-        store.get(&key_of("PersistentVolume", "", text(&claim, "/spec/volumeName"))).ok_or_else(
-            || format!("persistentvolume {:?} not found", text(&claim, "/spec/volumeName")),
-        )?;
-    if let Some(other) = attached_elsewhere(store, pod, &persistent) {
-        let volume = text(&persistent, "/metadata/name");
+
+    let volume_name = text(&claim, "/spec/volumeName");
+    let Some(persistent_volume) = store.get(&key_of("PersistentVolume", "", volume_name)) else {
+        return Err(format!("persistentvolume {volume_name:?} not found"));
+    };
+    if let Some(holder) = attached_elsewhere(store, pod, &persistent_volume) {
+        let name = text(&persistent_volume, "/metadata/name");
         return Err(format!(
-            "Multi-Attach error for volume {volume:?} Volume is already used by pod(s) {other}"
+            "Multi-Attach error for volume {name:?} Volume is already used by pod(s) {holder}"
         ));
     }
+
     let read_only = volume["persistentVolumeClaim"]["readOnly"] == true;
-    source(cluster, node, &persistent, read_only)
+    plan_persistent_volume(cluster, text(pod, "/spec/nodeName"), &persistent_volume, read_only)
 }
 
-/// The pod of another node that holds a disk which serves one node at a time.
+/// Returns the name of a pod on another node that holds the PersistentVolume, if the volume is a
+/// disk that serves one node at a time.
 fn attached_elsewhere(store: &Store, pod: &Value, volume: &Value) -> Option<String> {
-    let serves_many = list(volume, "/spec/accessModes")
+    let serves_many_nodes = list(volume, "/spec/accessModes")
         .iter()
         .any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
-    if text(volume, "/spec/csi/driver") != DISK || serves_many {
+    if text(volume, "/spec/csi/driver") != DISK || serves_many_nodes {
         return None;
     }
-    let (namespace, claim) =
-        (text(volume, "/spec/claimRef/namespace"), text(volume, "/spec/claimRef/name"));
-    // Of two that have not started yet, the older one gets it.
-    let age = |pod: &Value| {
-        (text(pod, "/metadata/creationTimestamp").to_owned(), text(pod, "/metadata/uid").to_owned())
-    };
-    let holds = |other: &&Arc<Value>| {
-        let node = text(other, "/spec/nodeName");
-        !node.is_empty()
-            && node != text(pod, "/spec/nodeName")
-            && !pods::is_finished(other)
-            && list(other, "/spec/volumes")
-                .iter()
-                .any(|volume| text(volume, "/persistentVolumeClaim/claimName") == claim)
-            && (other["status"]["phase"] == "Running" || age(other) < age(pod))
-    };
-    store
-        .list("Pod", Some(namespace))
-        .iter()
-        .find(holds)
-        .map(|other| text(other, "/metadata/name").to_owned())
+
+    let namespace = text(volume, "/spec/claimRef/namespace");
+    let claim = text(volume, "/spec/claimRef/name");
+    let candidates = store.list("Pod", Some(namespace));
+    let holder = candidates.iter().find(|other| holds_claim_against(other, claim, pod))?;
+    Some(text(holder, "/metadata/name").to_owned())
 }
 
-/// Whether a pod of the same node that is about to end still uses a claim of this one.
+/// Whether `other` uses the claim on a different node than `pod`, and takes precedence over it.
+fn holds_claim_against(other: &Value, claim: &str, pod: &Value) -> bool {
+    let node = text(other, "/spec/nodeName");
+    let is_on_another_node = !node.is_empty() && node != text(pod, "/spec/nodeName");
+    let uses_claim = !pods::is_finished(other) && claim_names(other).any(|name| name == claim);
+    // Of two pods that have not started yet, the older one gets the disk.
+    let has_precedence =
+        other["status"]["phase"] == "Running" || creation_order(other) < creation_order(pod);
+    is_on_another_node && uses_claim && has_precedence
+}
+
+/// Returns a key that sorts older pods first. The UID breaks ties.
+fn creation_order(pod: &Value) -> (&str, &str) {
+    (text(pod, "/metadata/creationTimestamp"), text(pod, "/metadata/uid"))
+}
+
+/// Returns the `claimName` of each volume of the pod. It is empty for other kinds of volume.
+fn claim_names(pod: &Value) -> impl Iterator<Item = &str> {
+    list(pod, "/spec/volumes").iter().map(|volume| text(volume, "/persistentVolumeClaim/claimName"))
+}
+
+/// Whether a terminating pod on the same node still uses one of this pod's claims.
 pub(super) fn is_shared_with_an_ending_pod(store: &Store, pod: &Value) -> bool {
-    let claims = |pod: &Value| -> Vec<String> {
-        let names = list(pod, "/spec/volumes")
-            .iter()
-            .map(|volume| text(volume, "/persistentVolumeClaim/claimName").to_owned());
-        names.filter(|name| !name.is_empty()).collect()
-    };
-    let (node, own) = (text(pod, "/spec/nodeName"), claims(pod));
-    !own.is_empty()
-        && store.list("Pod", Some(text(pod, "/metadata/namespace"))).iter().any(|other| {
-            pods::is_terminating(other)
-                && !pods::is_finished(other)
-                && text(other, "/spec/nodeName") == node
-                && other["metadata"]["uid"] != pod["metadata"]["uid"]
-                && claims(other).iter().any(|claim| own.contains(claim))
-        })
+    let claims: Vec<&str> = claim_names(pod).filter(|name| !name.is_empty()).collect();
+    if claims.is_empty() {
+        return false;
+    }
+
+    let node = text(pod, "/spec/nodeName");
+    for other in store.list("Pod", Some(text(pod, "/metadata/namespace"))) {
+        let is_ending = pods::is_terminating(&other) && !pods::is_finished(&other);
+        let is_neighbour = text(&other, "/spec/nodeName") == node
+            && other["metadata"]["uid"] != pod["metadata"]["uid"];
+        if is_ending && is_neighbour && claim_names(&other).any(|name| claims.contains(&name)) {
+            return true;
+        }
+    }
+    false
 }
 
-fn source(cluster: &str, node: &str, volume: &Value, read_only: bool) -> Result<Wanted, String> {
+fn plan_persistent_volume(
+    cluster: &str,
+    node: &str,
+    volume: &Value,
+    read_only: bool,
+) -> Result<Wanted, String> {
     let spec = &volume["spec"];
     if text(spec, "/csi/driver") == DISK {
-        let mode =
-            u32::from_str_radix(text(spec, "/csi/volumeAttributes/mode"), 8).unwrap_or(0o755);
-        let name = format!("{cluster}/disks/{}", text(spec, "/csi/volumeHandle"));
-        // Network storage is open to everybody, and is no file system of its own.
-        return Ok(Wanted::Kept { name, mode, group: true, read_only, is_ext4: mode != 0o777 });
+        let octal_mode = text(spec, "/csi/volumeAttributes/mode");
+        let mode = u32::from_str_radix(octal_mode, 8).unwrap_or(OWNER_WRITABLE);
+        return Ok(Wanted::Kept {
+            name: format!("{cluster}/disks/{}", text(spec, "/csi/volumeHandle")),
+            mode,
+            takes_fs_group: true,
+            read_only,
+            // Network storage is writable by every user, and is not a file system of its own.
+            is_ext4: mode != WORLD_WRITABLE,
+        });
     }
-    let (path, group) = match (spec.get("hostPath"), spec.get("local")) {
-        (Some(host), _) if !host.is_null() => (text(host, "/path"), false),
-        (_, Some(local)) if !local.is_null() => (text(local, "/path"), true),
-        _ => {
-            return Err(format!(
-                "the source of the volume {:?} cannot be mounted here",
-                text(volume, "/metadata/name")
-            ));
-        }
-    };
-    // The provisioner made it when it made the volume, writable for everybody.
-    let provisioned = has(volume, "/metadata/annotations/pv.kubernetes.io~1provisioned-by");
+
+    let is_host_path = !spec["hostPath"].is_null();
+    let source = if is_host_path { &spec["hostPath"] } else { &spec["local"] };
+    if source.is_null() {
+        let name = text(volume, "/metadata/name");
+        return Err(format!("the source of the volume {name:?} cannot be mounted here"));
+    }
+
+    // A provisioner creates the directory along with the volume, writable by every user.
+    let is_provisioned = has(volume, "/metadata/annotations/pv.kubernetes.io~1provisioned-by");
     Ok(Wanted::Kept {
-        name: on_node(cluster, node, path),
-        mode: if provisioned { 0o777 } else { 0o755 },
-        group,
+        name: node_directory(cluster, node, text(source, "/path")),
+        mode: if is_provisioned { WORLD_WRITABLE } else { OWNER_WRITABLE },
+        takes_fs_group: !is_host_path,
         read_only,
         is_ext4: false,
     })
 }
 
-/// A path of a node, which is a directory of its own here.
-fn on_node(cluster: &str, node: &str, path: &str) -> String {
-    let mut clean = PathBuf::from(format!("{cluster}/nodes/{node}"));
-    clean.extend(
-        Path::new(path).components().filter(|component| matches!(component, Component::Normal(_))),
-    );
-    clean.to_string_lossy().into_owned()
+/// Returns the storage name for a path on a node. Each node has a directory of its own here, and
+/// `..` is dropped so that the path cannot leave it.
+fn node_directory(cluster: &str, node: &str, path: &str) -> String {
+    let components =
+        Path::new(path).components().filter(|component| matches!(component, Component::Normal(_)));
+    let mut directory = PathBuf::from(format!("{cluster}/nodes/{node}"));
+    directory.extend(components);
+    directory.to_string_lossy().into_owned()
 }
 
-/// Makes the pod's volumes; blocks on the disk.
+/// Creates the planned volumes. Blocks on the disk.
+///
+/// If `resizable` is set, writable volumes are created in memory, where they can be resized.
 pub(super) fn make(
-    wanted: &BTreeMap<String, Wanted>,
-    of_pod: &str,
-    group: Option<u32>,
+    plans: &BTreeMap<String, Wanted>,
+    pod_directory: &str,
+    fs_group: Option<u32>,
     resizable: bool,
 ) -> io::Result<BTreeMap<String, Volume>> {
-    let writable = |name: &str, mode| {
-        if resizable { storage::memory(name, mode, None) } else { storage::directory(name, mode) }
-    };
-    let mut made = BTreeMap::new();
-    for (name, wanted) in wanted {
-        let volume = match wanted {
+    let mut volumes = BTreeMap::new();
+    for (name, plan) in plans {
+        let volume = match plan {
             Wanted::Files { files } => {
-                let path = storage::directory(&format!("{of_pod}/{name}"), 0o755)?;
-                content::write(&path, files, group)?;
+                let path = storage::directory(&format!("{pod_directory}/{name}"), OWNER_WRITABLE)?;
+                content::write(&path, files, fs_group)?;
                 Volume { path, read_only: true }
             }
             Wanted::Empty { memory } => {
-                let kind = if *memory { "memory" } else { "disk" };
-                let path = writable(&format!("{of_pod}/{kind}/{name}"), 0o777)?;
-                give(&path, group)?;
+                let medium = if *memory { "memory" } else { "disk" };
+                let directory = format!("{pod_directory}/{medium}/{name}");
+                let path = writable_directory(&directory, WORLD_WRITABLE, resizable)?;
+                apply_fs_group(&path, fs_group)?;
                 Volume { path, read_only: false }
             }
-            Wanted::Kept { name: directory, mode, group: takes_group, read_only, is_ext4 } => {
-                let path = writable(directory, *mode)?;
+            Wanted::Kept { name: directory, mode, takes_fs_group, read_only, is_ext4 } => {
+                let path = writable_directory(directory, *mode, resizable)?;
                 if *is_ext4 {
                     storage::directory(&format!("{directory}/lost+found"), 0o700)?;
                 }
-                if *takes_group {
-                    give(&path, group)?;
+                if *takes_fs_group {
+                    apply_fs_group(&path, fs_group)?;
                 }
                 Volume { path, read_only: *read_only }
             }
         };
-        made.insert(name.clone(), volume);
+        volumes.insert(name.clone(), volume);
     }
-    Ok(made)
+    Ok(volumes)
 }
 
-fn give(path: &Path, group: Option<u32>) -> io::Result<()> {
-    match group {
+fn writable_directory(name: &str, mode: u32, resizable: bool) -> io::Result<PathBuf> {
+    if resizable { storage::memory(name, mode, None) } else { storage::directory(name, mode) }
+}
+
+fn apply_fs_group(path: &Path, fs_group: Option<u32>) -> io::Result<()> {
+    match fs_group {
         Some(group) => storage::give_to_group(path, group),
         None => Ok(()),
     }
 }
 
-/// The container's mounts, in the order of their depth; blocks on the disk where a `subPath` is to
-/// be made.
+/// Returns the container's mounts, sorted by depth. `variable` looks up an environment variable for
+/// `subPathExpr`. Blocks on the disk if a `subPath` has to be created.
 pub(super) fn mounts(
     container: &Value,
     volumes: &BTreeMap<String, Volume>,
@@ -257,75 +317,93 @@ pub(super) fn mounts(
     for mount in list(container, "/volumeMounts") {
         let name = text(mount, "/name");
         let volume = volumes.get(name).ok_or_else(|| format!("volume {name:?} is not mounted"))?;
-        let below = match text(mount, "/subPathExpr") {
+
+        let sub_path = match text(mount, "/subPathExpr") {
             "" => text(mount, "/subPath").to_owned(),
-            expression => {
-                // Unlike a command, a path is not taken with a name in place of its value.
-                let missing = RefCell::new(BTreeSet::new());
-                let known = |name: &str| {
-                    let value = variable(name).filter(|value| !value.is_empty());
-                    if value.is_none() {
-                        missing.borrow_mut().insert(name.to_owned());
-                    }
-                    value
-                };
-                let below = expand_within(&Guard::default(), expression, &known)
-                    .map_err(|refused| format!("`subPathExpr` {refused}"))?;
-                let missing = missing.into_inner();
-                if !missing.is_empty() {
-                    return Err(format!(
-                        "missing value for {}",
-                        missing.into_iter().collect::<Vec<_>>().join(", ")
-                    ));
-                }
-                below
-            }
+            expression => expand_sub_path(expression, variable)?,
         };
-        let source = if below.is_empty() { volume.path.clone() } else { beneath(volume, &below)? };
+        let source = if sub_path.is_empty() {
+            volume.path.clone()
+        } else {
+            prepare_sub_path(volume, &sub_path)?
+        };
+
         mounts.push(Mount {
             source,
             target: PathBuf::from(text(mount, "/mountPath")),
             read_only: volume.read_only || mount["readOnly"] == true,
         });
     }
+
     mounts.sort_by_key(|mount| mount.target.components().count());
     Ok(mounts)
 }
 
-/// A `subPath`: it stays in the volume, and is made a directory where it is missing.
-fn beneath(volume: &Volume, below: &str) -> Result<PathBuf, String> {
-    let relative = Path::new(below);
-    if !relative
+/// Expands a `subPathExpr`. Unlike in a command, a variable that is unset or empty is an error.
+fn expand_sub_path(
+    expression: &str,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<String, String> {
+    let missing = RefCell::new(BTreeSet::new());
+    let lookup = |name: &str| {
+        let value = variable(name).filter(|value| !value.is_empty());
+        if value.is_none() {
+            missing.borrow_mut().insert(name.to_owned());
+        }
+        value
+    };
+    let sub_path = expand_within(&Guard::default(), expression, &lookup)
+        .map_err(|refused| format!("`subPathExpr` {refused}"))?;
+
+    let missing_names: Vec<String> = missing.into_inner().into_iter().collect();
+    if !missing_names.is_empty() {
+        return Err(format!("missing value for {}", missing_names.join(", ")));
+    }
+    Ok(sub_path)
+}
+
+/// Resolves a `subPath`, which must stay inside the volume. A missing one is created as a
+/// directory.
+fn prepare_sub_path(volume: &Volume, sub_path: &str) -> Result<PathBuf, String> {
+    let relative = Path::new(sub_path);
+    let only_descends = relative
         .components()
-        .all(|component| matches!(component, Component::Normal(_) | Component::CurDir))
-    {
+        .all(|component| matches!(component, Component::Normal(_) | Component::CurDir));
+    if !only_descends {
         return Err(format!(
-            "failed to prepare subPath for volumeMount: {below:?} must not contain '..'"
+            "failed to prepare subPath for volumeMount: {sub_path:?} must not contain '..'"
         ));
     }
-    let failed =
-        |error: io::Error| format!("failed to prepare subPath for volumeMount {below:?}: {error}");
+
+    let describe = |error: io::Error| {
+        format!("failed to prepare subPath for volumeMount {sub_path:?}: {error}")
+    };
     let path = volume.path.join(relative);
-    match fs::canonicalize(&path) {
-        // A link in the volume may lead anywhere; what is mounted must be of the volume.
-        Ok(real) if real.starts_with(fs::canonicalize(&volume.path).map_err(failed)?) => Ok(real),
-        Ok(_) => Err(format!(
-            "failed to prepare subPath for volumeMount: {below:?} leads out of the volume"
-        )),
+    let resolved = match fs::canonicalize(&path) {
+        Ok(resolved) => resolved,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let parent = fs::metadata(&volume.path).map_err(failed)?;
-            fs::create_dir_all(&path).map_err(failed)?;
-            fs::set_permissions(
-                &path,
-                Permissions::from_mode(parent.permissions().mode() & 0o7777),
-            )
-            .map_err(failed)?;
-            chown(&path, None, Some(std::os::unix::fs::MetadataExt::gid(&parent)))
-                .map_err(failed)?;
-            Ok(path)
+            create_sub_directory(&volume.path, &path).map_err(describe)?;
+            return Ok(path);
         }
-        Err(error) => Err(failed(error)),
+        Err(error) => return Err(describe(error)),
+    };
+
+    // A symlink in the volume may lead anywhere on this machine.
+    let volume_root = fs::canonicalize(&volume.path).map_err(describe)?;
+    if !resolved.starts_with(volume_root) {
+        return Err(format!(
+            "failed to prepare subPath for volumeMount: {sub_path:?} leads out of the volume"
+        ));
     }
+    Ok(resolved)
+}
+
+/// Creates a directory with the mode and the group of the volume's root.
+fn create_sub_directory(volume_root: &Path, path: &Path) -> io::Result<()> {
+    let root = fs::metadata(volume_root)?;
+    fs::create_dir_all(path)?;
+    fs::set_permissions(path, Permissions::from_mode(root.permissions().mode() & 0o7777))?;
+    chown(path, None, Some(root.gid()))
 }
 
 #[cfg(test)]
@@ -336,7 +414,7 @@ mod tests {
 
     #[test]
     fn a_path_of_a_node_stays_on_that_node() {
-        assert_eq!(on_node("c", "node-1", "/mnt/../../data"), "c/nodes/node-1/mnt/data");
+        assert_eq!(node_directory("c", "node-1", "/mnt/../../data"), "c/nodes/node-1/mnt/data");
     }
 
     #[test]
@@ -398,11 +476,11 @@ mod tests {
     fn a_sub_path_is_made_and_stays_in_its_volume() -> io::Result<()> {
         let directory = tempfile::tempdir()?;
         let volume = Volume { path: directory.path().to_owned(), read_only: false };
-        let made = beneath(&volume, "a/b").expect("made");
+        let made = prepare_sub_path(&volume, "a/b").expect("made");
         assert!(made.is_dir());
-        assert!(beneath(&volume, "../x").is_err());
+        assert!(prepare_sub_path(&volume, "../x").is_err());
         std::os::unix::fs::symlink("/etc", directory.path().join("link"))?;
-        assert!(beneath(&volume, "link").is_err());
+        assert!(prepare_sub_path(&volume, "link").is_err());
         Ok(())
     }
 }

@@ -1,5 +1,5 @@
-//! Makes the mount point of a volume that lies inside a read-only one, where the container cannot
-//! make it.
+//! Creates the mount point of a volume that is mounted inside a read-only volume, where the
+//! container cannot create it.
 
 use crate::{manifest::compose, targets::local::runtime::Mount};
 use serde_json::Value;
@@ -8,31 +8,36 @@ use std::{
     path::{Component, Path},
 };
 
-/// The kubelet makes folders in volumes such as ConfigMaps. Docker makes files too, in any bound
-/// folder. `mounts` are sorted by depth.
+/// Creates the mount points that the real platform would create. `mounts` must be sorted by depth.
+///
+/// The kubelet creates folders in volumes such as ConfigMaps. Docker also creates files, and does
+/// so in any bind-mounted folder.
 pub(in super::super) fn make_mount_points(pod: &Value, mounts: &[Mount]) -> io::Result<()> {
-    let is_of_compose = pod["metadata"]["labels"][compose::SERVICE].is_string();
+    let is_compose_service = pod["metadata"]["labels"][compose::SERVICE].is_string();
     for (index, inner) in mounts.iter().enumerate() {
-        let Some(outer) =
-            mounts[..index].iter().rfind(|outer| inner.target.starts_with(&outer.target))
-        else {
-            continue;
-        };
+        let earlier_mounts = &mounts[..index];
+        let enclosing =
+            earlier_mounts.iter().rfind(|outer| inner.target.starts_with(&outer.target));
+        let Some(outer) = enclosing else { continue };
+
         let is_folder = inner.source.is_dir();
-        let is_made = is_of_compose || is_folder && outer.source.join("..data").is_symlink();
-        if is_made && outer.read_only && outer.source.is_dir() {
-            make_below(
-                &outer.source,
-                inner.target.strip_prefix(&outer.target).map_err(io::Error::other)?,
-                is_folder,
-            )?;
+        let platform_creates_it = is_compose_service || (is_folder && holds_api_files(outer));
+        if platform_creates_it && outer.read_only && outer.source.is_dir() {
+            let relative = inner.target.strip_prefix(&outer.target).map_err(io::Error::other)?;
+            create_mount_point(&outer.source, relative, is_folder)?;
         }
     }
     Ok(())
 }
 
-/// It follows no link, because one in a volume may lead anywhere on this machine.
-fn make_below(volume: &Path, relative: &Path, is_folder: bool) -> io::Result<()> {
+/// Whether the mount is a volume such as a ConfigMap, whose files lie behind a `..data` symlink.
+fn holds_api_files(mount: &Mount) -> bool {
+    mount.source.join("..data").is_symlink()
+}
+
+/// Creates a folder or an empty file in a volume, with its parents. Stops at a symlink, because a
+/// symlink in a volume may lead anywhere on this machine.
+fn create_mount_point(volume: &Path, relative: &Path, is_folder: bool) -> io::Result<()> {
     let mount_point = volume.join(relative);
     let mut path = volume.to_owned();
     for component in relative.components() {
@@ -40,12 +45,13 @@ fn make_below(volume: &Path, relative: &Path, is_folder: bool) -> io::Result<()>
         if !matches!(component, Component::Normal(_)) || path.is_symlink() {
             break;
         }
-        let made = if is_folder || path != mount_point {
+
+        let created = if is_folder || path != mount_point {
             fs::create_dir(&path)
         } else {
             fs::File::create_new(&path).map(drop)
         };
-        if let Err(error) = made
+        if let Err(error) = created
             && error.kind() != io::ErrorKind::AlreadyExists
         {
             return Err(error);

@@ -1,0 +1,222 @@
+//! Loads images into the nodes of a kind or k3d cluster.
+//!
+//! An image comes either from this machine's Docker, or is a stand-in that is assembled from
+//! programs on this machine. Both are written to an archive, which each node's containerd imports.
+
+use super::{
+    made::Made,
+    tools::{IMPORT, MANIFEST},
+};
+use crate::{
+    base::build::VERSION,
+    manifest::{ImageRef, compose::BuiltImage},
+    targets::{
+        image::{
+            Image, NODE_IMAGE, Programs,
+            archive::{Archived, Contents, Digested},
+            build::{add_tools, build},
+        },
+        image_store::Docker,
+        kube::program::TIMEOUT,
+    },
+};
+use anyhow::Context as _;
+use futures::future::{join_all, try_join_all};
+use std::{
+    env,
+    fs::File,
+    path::Path,
+    sync::{MutexGuard, PoisonError},
+    time::Duration,
+};
+use tokio::task::spawn_blocking;
+
+/// Long enough to copy an image of hundreds of megabytes to every node.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Facts about the images on the nodes that are known without asking the nodes.
+#[derive(Default)]
+pub(super) struct LoadedImages {
+    /// Whether this run has created the cluster, so that no earlier run has left an image.
+    pub(super) is_new_cluster: bool,
+    /// The digest of the layer with this program, once all nodes have it.
+    own_layer: Option<String>,
+}
+
+impl Made {
+    pub(super) fn images(&self) -> MutexGuard<'_, LoadedImages> {
+        self.images.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Loads an image of this machine's Docker into the nodes, and pulls it first if necessary. The
+    /// inner error says why it cannot be pulled.
+    pub(super) async fn load_from_docker(&self, image: &str) -> anyhow::Result<Result<(), String>> {
+        let name = BuiltImage::name_of(image);
+        let reference = ImageRef::parse(&name);
+        // An archive cannot carry a digest as its name, so the nodes pull such an image themselves.
+        if reference.digest.is_some() {
+            return match self.supplier.refusal_of_digest(image) {
+                Some(reason) => Ok(Err(reason)),
+                None => Ok(Ok(())),
+            };
+        }
+
+        let image_id = match self.pull_if_missing(image).await? {
+            Ok(id) => id,
+            Err(reason) => return Ok(Err(reason)),
+        };
+        let version = ["version", "--format", "{{.Server.Os}}/{{.Server.Arch}}"];
+        let platform = self.docker.run(&version, TIMEOUT).await?;
+        let platform = platform.trim();
+
+        // The nodes get one platform, which has an ID of its own. A Docker that lacks the flag
+        // saves all platforms.
+        let inspect =
+            ["image", "inspect", "--platform", platform, "--format", "{{.ID}}", name.as_str()];
+        let id = self.docker.run(&inspect, TIMEOUT).await.unwrap_or(image_id);
+
+        if !self.is_on_all_nodes(&reference.full(), id.trim()).await {
+            let folder = tempfile::tempdir()?;
+            let archive = folder.path().join("image.tar").display().to_string();
+            self.save(&name, platform, &archive).await?;
+            self.import(&archive).await?;
+        }
+        Ok(Ok(()))
+    }
+
+    /// Writes a stand-in to an archive under the name `image`, and loads it into the nodes.
+    ///
+    /// Most stand-ins contain this program. It goes to the nodes once, as a layer of the client
+    /// image.
+    pub(super) async fn load_stand_in(
+        &self,
+        image: &str,
+        mut stand_in: Image,
+    ) -> anyhow::Result<()> {
+        // Probes and scripts expect the shell of a published image.
+        let busybox = if Programs::is_published(image) { add_tools(&mut stand_in) } else { None };
+
+        let folder = tempfile::tempdir()?;
+        let archive = folder.path().join("image.tar");
+        let reference = image.to_owned();
+        let own_program = env::current_exe()?;
+        let destination = archive.clone();
+        let mut contents = spawn_blocking(move || {
+            let busybox = busybox.as_deref();
+            Contents::of(&stand_in, &reference, busybox, Some(&own_program), &destination)
+        })
+        .await??;
+
+        let own_layer = contents.shared.as_ref().map(Digested::digest);
+        if self.tool.takes_partial_archives && own_layer == self.images().own_layer {
+            contents.shared = None;
+        }
+        let archived = spawn_blocking(move || contents.write()).await??;
+
+        self.load(&archive, &archived).await?;
+        if own_layer.is_some() {
+            self.images().own_layer = own_layer;
+        }
+        Ok(())
+    }
+
+    /// Tags the image with this program's Linux build as `image`, and builds it first if Docker
+    /// lacks it.
+    pub(super) async fn tag_linux_build(&self, image: &str) -> anyhow::Result<()> {
+        let linux_build = format!("{NODE_IMAGE}:{VERSION}");
+        if !self.docker_has_image(&linux_build).await? {
+            build(&linux_build)
+                .await
+                .with_context(|| format!("the image {linux_build} cannot be built"))?;
+        }
+        self.docker.run(&["tag", &linux_build, image], TIMEOUT).await?;
+        Ok(())
+    }
+
+    /// Whether this machine's Docker has an image with this name, or of this repository.
+    pub(super) async fn docker_has_image(&self, name: &str) -> anyhow::Result<bool> {
+        let ids = self.docker.run(&["image", "ls", "--quiet", name], TIMEOUT).await?;
+        Ok(!ids.trim().is_empty())
+    }
+
+    /// Pulls an image unless this machine's Docker has it, and returns its ID. The inner error says
+    /// why it cannot be pulled.
+    pub(super) async fn pull_if_missing(
+        &self,
+        image: &str,
+    ) -> anyhow::Result<Result<String, String>> {
+        let name = BuiltImage::name_of(image);
+        let inspect = ["image", "inspect", "--format", "{{.ID}}", name.as_str()];
+        match self.docker.run(&inspect, TIMEOUT).await {
+            Ok(id) => return Ok(Ok(id)),
+            Err(error) if Docker::lacks_image(&error.to_string()) => {}
+            // After any other error, a pull could replace the user's build.
+            Err(error) => return Err(error),
+        }
+
+        match self.supplier.give_to_docker(image).await {
+            Ok(()) => self.docker.run(&inspect, TIMEOUT).await.map(Ok),
+            Err(reason) => Ok(Err(reason)),
+        }
+    }
+
+    /// Saves an image of Docker for one platform. With the containerd store, its index also names
+    /// platforms that are not on this machine.
+    async fn save(&self, image: &str, platform: &str, archive: &str) -> anyhow::Result<()> {
+        let save_platform = ["save", "--platform", platform, "--output", archive, image];
+        if let Err(error) = self.docker.run(&save_platform, LOAD_TIMEOUT).await {
+            // Docker before 28 lacks the flag.
+            tracing::debug!("the image is saved with all platforms: {error:#}");
+            self.docker.run(&["save", "--output", archive, image], LOAD_TIMEOUT).await?;
+        }
+        Ok(())
+    }
+
+    /// Imports an archive on all nodes, unless they all have its image already.
+    pub(super) async fn load(&self, archive: &Path, image: &Archived) -> anyhow::Result<()> {
+        if self.is_on_all_nodes(&image.name, &image.id).await {
+            return Ok(());
+        }
+        let archive = archive.to_str().context("the archive has a name that is no text")?;
+        self.import(archive).await
+    }
+
+    /// Whether an earlier run has left an image with this full name and ID on every node. A node
+    /// that does not answer is taken to lack it.
+    async fn is_on_all_nodes(&self, name: &str, id: &str) -> bool {
+        if self.images().is_new_cluster {
+            return false;
+        }
+        let nodes = self.nodes().await.unwrap_or_default();
+        let answers = join_all(nodes.iter().map(|node| self.is_on_node(node, name, id))).await;
+        !answers.is_empty() && !answers.contains(&false)
+    }
+
+    async fn is_on_node(&self, node: &str, name: &str, id: &str) -> bool {
+        let filter = format!("name=={name}");
+        let print_manifest = ["exec", node, "sh", "-c", MANIFEST, "sh", filter.as_str()];
+        let manifest = self.docker.run(&print_manifest, TIMEOUT).await;
+        manifest.is_ok_and(|manifest| manifest.contains(id))
+    }
+
+    /// Imports one image at a time, on one node per core. More imports stall the API server, and
+    /// with it running scenarios.
+    async fn import(&self, archive: &str) -> anyhow::Result<()> {
+        static IMPORT_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+        let _guard = IMPORT_LOCK.lock().await;
+        for nodes in self.nodes().await?.chunks(self.cores) {
+            try_join_all(nodes.iter().map(|node| self.import_on(node, archive))).await?;
+        }
+        Ok(())
+    }
+
+    /// Pipes an archive straight into a node's containerd.
+    ///
+    /// `kind load` takes twice the processor time. `k3d image import` feeds all nodes from one
+    /// stream, may close it early, and only logs the failure.
+    async fn import_on(&self, node: &str, archive: &str) -> anyhow::Result<String> {
+        let input = File::open(archive).with_context(|| format!("{archive} cannot be read"))?;
+        let import = ["exec", "-i", node, "sh", "-c", IMPORT];
+        self.docker.run_with(input.into(), &import, LOAD_TIMEOUT).await
+    }
+}
