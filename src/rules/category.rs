@@ -1,4 +1,5 @@
-//! What a rule is about. The category decides for which uses its findings matter, and their order.
+//! The categories of rules. A rule's category decides for which uses of Redis (cache, queue or
+//! store) its findings matter, and in which order they are listed and fixed.
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Category {
@@ -6,26 +7,26 @@ pub(crate) enum Category {
     NoVolume,
     /// The append-only file is off, so writes are certain to be lost at some event.
     NoAppendOnlyFile,
-    /// Redis evicts keys that are no cache entries.
+    /// Redis evicts keys that are not cache entries.
     Eviction,
     /// Any other cause that matters only if the data does.
     DataRisk,
     /// An upgrade leaves the data behind.
     DataLeftBehind,
-    /// Even a cache needs what is missing.
+    /// Something is missing that even a cache needs.
     CacheNeed,
-    /// Anyone can connect. `check` lists it first.
+    /// Anyone can connect. `check` lists these findings first.
     OpenPort,
-    /// Any client that connects is served, despite a password. `check` lists it first too.
+    /// Any client that connects is served, despite a password. `check` lists these first too.
     OpenLogin,
-    /// Clients cannot use Redis. `check` lists it before lost data.
+    /// Clients cannot use Redis. `check` lists these findings before lost data.
     Client,
-    /// A fault of the Sentinels. `fix` repairs it first.
+    /// A fault of the Sentinels. `fix` repairs these first.
     Sentinel,
     /// Something does not start. One subject can have several such findings, which `fix` tells
     /// apart by their lines.
     Start,
-    /// It matters for every use, and has no special order.
+    /// The cause matters for every use, and its findings have no special order.
     General,
 }
 

@@ -1,5 +1,5 @@
-//! Decides whether a claim is meant for the data of a Redis. Any other claim may hold the data of
-//! another program.
+//! Decides whether a PersistentVolumeClaim is meant for the data of a Redis. Any other claim may
+//! hold the data of another program.
 
 use crate::{
     base::products,
@@ -10,12 +10,13 @@ use crate::{
     },
     rules::Facts,
 };
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::collections::BTreeSet;
 
-const KIND: &str = "PersistentVolumeClaim";
+const CLAIM_KIND: &str = "PersistentVolumeClaim";
+
 /// Words of a name that say nothing about its owner.
-const NEUTRAL: [&str; 12] = [
+const NEUTRAL_WORDS: [&str; 12] = [
     "",
     "data",
     "pv",
@@ -30,18 +31,14 @@ const NEUTRAL: [&str; 12] = [
     "statefulset",
 ];
 
-fn words(name: &str) -> BTreeSet<&str> {
-    name.split(['-', '.', '_', '/']).filter(|word| !NEUTRAL.contains(word)).collect()
+/// Splits a name or a path into words, and leaves out the neutral ones.
+fn significant_words(name: &str) -> BTreeSet<&str> {
+    name.split(['-', '.', '_', '/']).filter(|word| !NEUTRAL_WORDS.contains(word)).collect()
 }
 
 /// Whether an object may mount a claim: as a volume, by a claim template, or in any field of a
 /// custom kind.
-fn uses(object: &Object, claim: &str) -> bool {
-    let is_its_template = |template: &Value| {
-        let ordinal =
-            claim.strip_prefix(&format!("{}-{}-", text(template, "/metadata/name"), object.name()));
-        ordinal.is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
-    };
+fn may_mount(object: &Object, claim: &str) -> bool {
     let mut names = Vec::new();
     if let Some(workload) = Workload::of(object) {
         let volumes = list(&object.json, &format!("{}/volumes", workload.pod_spec()));
@@ -49,87 +46,123 @@ fn uses(object: &Object, claim: &str) -> bool {
     } else if !is_built_in(object.api_version()) {
         every_text(&object.json, &mut names);
     }
-    names.contains(&claim)
-        || list(&object.json, "/spec/volumeClaimTemplates").iter().any(is_its_template)
+    if names.contains(&claim) {
+        return true;
+    }
+
+    let templates = list(&object.json, "/spec/volumeClaimTemplates");
+    templates.iter().any(|template| is_from_template(claim, template, object))
+}
+
+/// Whether a claim has the name that a StatefulSet gives it: `TEMPLATE-STATEFULSET-ORDINAL`.
+fn is_from_template(claim: &str, template: &Value, stateful_set: &Object) -> bool {
+    let prefix = format!("{}-{}-", text(template, "/metadata/name"), stateful_set.name());
+    claim.strip_prefix(&prefix).is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
+}
+
+/// Whether a volume is a claim or a claim template whose names suggest no other content than data,
+/// such as logs or backups.
+fn may_be_data_claim(volume_name: &str, volume: &Value) -> bool {
+    let claim_name = volume["persistentVolumeClaim"]["claimName"].as_str();
+    let template_name = volume["metadata"]["name"].as_str();
+    let Some(claim) = claim_name.or(template_name) else { return false };
+
+    let mut words = [claim, volume_name].into_iter().flat_map(significant_words);
+    !words.any(|word| Volume::OTHER_FILES.contains(&word))
 }
 
 impl Facts<'_> {
-    fn users_of_claim(&self, server: &Server, claim: &str) -> usize {
-        // A custom kind may create pods in any namespace.
-        let is_near = |object: &&Object| {
-            object.namespace() == server.id.workload.namespace || !is_built_in(object.api_version())
-        };
-        self.set.all.objects.iter().filter(is_near).filter(|object| uses(object, claim)).count()
+    /// Counts the objects that may mount a claim in the server's namespace.
+    fn count_claim_users(&self, server: &Server, claim: &str) -> usize {
+        let namespace = &server.id.workload.namespace;
+        let objects = self.set.all.objects.iter();
+        objects
+            // A custom kind may create pods in any namespace.
+            .filter(|object| object.namespace() == *namespace || !is_built_in(object.api_version()))
+            .filter(|object| may_mount(object, claim))
+            .count()
     }
 
     /// Whether a claim is named after this server's workload, or after the only Redis of the
     /// namespace.
     fn is_named_for(&self, server: &Server, claim: &str) -> bool {
-        let key = &server.id.workload;
-        let (servers, owner): (BTreeSet<_>, BTreeSet<_>) =
-            words(claim).into_iter().partition(|word| products::is_redis(word));
-        let is_only_redis = || {
-            self.roles
-                .redis
-                .iter()
-                .filter(|redis| redis.server.id.workload.namespace == key.namespace)
-                .count()
-                == 1
-        };
-        let is_alone = || {
-            self.workload(server).is_some_and(|workload| {
-                workload.containers().filter(|container| !container.init).count() == 1
-            })
-        };
-        if servers.is_empty() {
-            !owner.is_empty() && owner == words(&key.name) && is_alone()
-        } else {
-            words(claim) == words(&key.name)
-                || owner.is_subset(&words(&key.name)) && is_only_redis()
+        let workload_words = significant_words(&server.id.workload.name);
+        let claim_words = significant_words(claim);
+        let owner_words: BTreeSet<&str> =
+            claim_words.iter().copied().filter(|word| !products::is_redis(word)).collect();
+
+        let mentions_redis = owner_words.len() < claim_words.len();
+        if !mentions_redis {
+            return !owner_words.is_empty()
+                && owner_words == workload_words
+                && self.is_only_container_of_pod(server);
         }
+        if claim_words == workload_words {
+            return true;
+        }
+        owner_words.is_subset(&workload_words) && self.is_only_redis_of_namespace(server)
     }
 
-    /// The one claim that nothing uses, that is named for this server, and whose labels name no
-    /// other application.
+    /// Init containers do not count.
+    fn is_only_container_of_pod(&self, server: &Server) -> bool {
+        let Some(workload) = self.workload(server) else { return false };
+        workload.containers().filter(|container| !container.init).count() == 1
+    }
+
+    fn is_only_redis_of_namespace(&self, server: &Server) -> bool {
+        let namespace = &server.id.workload.namespace;
+        let all_redis = self.roles.redis.iter();
+        all_redis.filter(|redis| redis.server.id.workload.namespace == *namespace).count() == 1
+    }
+
+    /// Returns the claim that nothing uses, that is named for this server, and whose labels name no
+    /// other application. `None` unless there is exactly one.
     pub(super) fn meant_claim(&self, server: &Server) -> Option<&Object> {
-        let own = self.workload(server)?.labels();
-        let is_of_another = |claim: &Object| {
-            let mut applications = ["app", "app.kubernetes.io/name"]
-                .into_iter()
-                .filter_map(|label| labels(&claim.json).get(label));
-            applications.any(|name| {
-                own.values().all(|value| value != name)
-                    && !self.is_named_for(server, text(name, ""))
-            })
-        };
-        let claims = self.set.of_kind(KIND, &server.id.workload.namespace).iter();
-        let mut meant = claims.filter(|claim| {
-            self.is_named_for(server, claim.name())
-                && !is_of_another(claim)
-                && self.users_of_claim(server, claim.name()) == 0
-        });
-        self.set.get(&meant.next().filter(|_| meant.next().is_none())?.key())
+        let pod_labels = self.workload(server)?.labels();
+        let claims = self.set.of_kind(CLAIM_KIND, &server.id.workload.namespace);
+        let mut candidates = claims
+            .iter()
+            .filter(|claim| self.is_named_for(server, claim.name()))
+            .filter(|claim| !self.is_labelled_for_another_app(server, claim, pod_labels))
+            .filter(|claim| self.count_claim_users(server, claim.name()) == 0);
+
+        let claim = candidates.next()?;
+        if candidates.next().is_some() {
+            return None;
+        }
+        self.set.get(&claim.key())
     }
 
-    /// The name and the line of a claim of its pod that no container mounts, and that is named for
-    /// no other purpose.
+    fn is_labelled_for_another_app(
+        &self,
+        server: &Server,
+        claim: &Object,
+        pod_labels: &Map<String, Value>,
+    ) -> bool {
+        for label in ["app", "app.kubernetes.io/name"] {
+            let Some(application) = labels(&claim.json).get(label) else { continue };
+            let is_label_of_pod = pod_labels.values().any(|value| value == application);
+            if !is_label_of_pod && !self.is_named_for(server, text(application, "")) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Returns the volume name and the line of a claim in the server's pod that no container
+    /// mounts, and that is named for no other purpose.
     pub(super) fn unmounted_claim(&self, server: &Server) -> Option<(&str, Place)> {
         let workload = self.workload(server)?;
-        let (name, pointer, _) = workload.unmounted().into_iter().find(|(name, _, volume)| {
-            let claim = volume["persistentVolumeClaim"]["claimName"]
-                .as_str()
-                .or(volume["metadata"]["name"].as_str());
-            claim.is_some_and(|claim| {
-                ![claim, *name]
-                    .into_iter()
-                    .flat_map(words)
-                    .any(|word| Volume::OTHER_FILES.contains(&word))
-            })
-        })?;
-        Some((name, workload.object.place_of(&pointer)))
+        for (name, pointer, volume) in workload.unmounted() {
+            if may_be_data_claim(name, volume) {
+                return Some((name, workload.object.place_of(&pointer)));
+            }
+        }
+        None
     }
 
-    /// Names the claim that was meant for the data. Empty if there is none.
+    /// Returns a clause for a finding that names the unused claim that was meant for the data.
+    /// Empty if there is no such claim.
     pub(super) fn unused_claim(&self, server: &Server) -> String {
         if let Some((name, place)) = self.unmounted_claim(server) {
             return format!(
@@ -138,47 +171,60 @@ impl Facts<'_> {
                 place.line
             );
         }
-        self.meant_claim(server).map_or_else(String::new, |claim| {
-            format!(
-                "; claim {} is mounted by nothing ({}:{})",
-                claim.name(),
-                claim.place.file.display(),
-                claim.place.line
-            )
-        })
+
+        let Some(claim) = self.meant_claim(server) else { return String::new() };
+        format!(
+            "; claim {} is mounted by nothing ({}:{})",
+            claim.name(),
+            claim.place.file.display(),
+            claim.place.line
+        )
     }
 
-    /// A name for a new claim that no object has or uses.
+    /// Returns a name for a new claim that no object has or uses. `None` if all candidates are
+    /// taken.
     pub(super) fn free_claim_name(&self) -> Option<String> {
-        let (server, key) = (&self.redis.server, &self.redis.server.id.workload);
-        let mut names =
-            ["data", "redis-data", "data-2"].into_iter().map(|end| format!("{}-{end}", key.name));
-        names.find(|name| {
-            self.set.named(KIND, &key.namespace, name).is_none()
-                && self.users_of_claim(server, name) == 0
-        })
+        let server = &self.redis.server;
+        let workload = &server.id.workload;
+        for suffix in ["data", "redis-data", "data-2"] {
+            let name = format!("{}-{suffix}", workload.name);
+            let exists = self.set.named(CLAIM_KIND, &workload.namespace, &name).is_some();
+            if !exists && self.count_claim_users(server, &name) == 0 {
+                return Some(name);
+            }
+        }
+        None
     }
 
     /// Whether a mount of the Redis container is a writable claim that serves no other purpose and
     /// no other workload.
     pub(super) fn is_mount_for_data(&self, mount: &Value) -> bool {
-        let (server, name) = (&self.redis.server, text(mount, "/name"));
-        let Some(workload) = self.workload(server).filter(|_| mount["readOnly"] != true) else {
+        if mount["readOnly"] == true {
+            return false;
+        }
+        let server = &self.redis.server;
+        let Some(claim) = self.own_claim_behind(server, text(mount, "/name")) else {
             return false;
         };
-        let of_volume = workload
-            .volume(name)
-            .and_then(|(_, volume)| volume["persistentVolumeClaim"]["claimName"].as_str());
-        let of_volume = of_volume.filter(|claim| {
-            self.is_named_for(server, claim) || self.users_of_claim(server, claim) == 1
-        });
-        let is_for_others = |word: &str| {
-            Volume::OTHER_FILES.contains(&word) && !words(&server.id.workload.name).contains(word)
-        };
-        let claim = workload.claim_template(name).map(|_| name).or(of_volume);
-        claim.is_some_and(|claim| {
-            ![claim, text(mount, "/mountPath")].into_iter().flat_map(words).any(is_for_others)
-        })
+
+        // A word such as "backup" suggests other files, unless the workload has it in its name too.
+        let workload_words = significant_words(&server.id.workload.name);
+        let mut words = [claim, text(mount, "/mountPath")].into_iter().flat_map(significant_words);
+        !words.any(|word| Volume::OTHER_FILES.contains(&word) && !workload_words.contains(word))
+    }
+
+    /// Returns the name of the claim or claim template behind a volume of the server's pod. `None`
+    /// if the volume is no claim, or if the claim may belong to another workload.
+    fn own_claim_behind<'n>(&'n self, server: &Server, volume_name: &'n str) -> Option<&'n str> {
+        let workload = self.workload(server)?;
+        if workload.claim_template(volume_name).is_some() {
+            return Some(volume_name);
+        }
+
+        let (_, volume) = workload.volume(volume_name)?;
+        let claim = volume["persistentVolumeClaim"]["claimName"].as_str()?;
+        let is_own = self.is_named_for(server, claim) || self.count_claim_users(server, claim) == 1;
+        is_own.then_some(claim)
     }
 }
 

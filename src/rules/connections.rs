@@ -1,5 +1,8 @@
-//! The rules about the connections of applications. The manifests predict each fault, and a run
-//! tries it.
+//! The rules about the connections of applications to Redis.
+//!
+//! The manifests can predict each fault, and a run tries each connection. This file combines the
+//! prediction and the attempts into a finding. The rules share that code, so they have no functions
+//! of their own.
 
 use crate::{
     manifest::{
@@ -28,6 +31,7 @@ const SWITCHED_OFF: Rule = Rule {
     ]),
     ..Rule::UNKNOWN
 };
+
 const URL_INVALID: Rule = Rule {
     id: "client-url-invalid",
     title: "An application has an invalid Redis URL",
@@ -41,6 +45,7 @@ const URL_INVALID: Rule = Rule {
     ]),
     ..Rule::UNKNOWN
 };
+
 pub(super) const HOST_NOT_FOUND: Rule = Rule {
     id: "client-host-not-found",
     title: "An application's address leads to no Redis",
@@ -55,6 +60,7 @@ pub(super) const HOST_NOT_FOUND: Rule = Rule {
     ]),
     ..Rule::UNKNOWN
 };
+
 const WRONG_PORT: Rule = Rule {
     id: "client-wrong-port",
     title: "An application connects to the wrong port",
@@ -68,6 +74,7 @@ const WRONG_PORT: Rule = Rule {
     ]),
     ..Rule::UNKNOWN
 };
+
 const TLS_MISMATCH: Rule = Rule {
     id: "client-tls-mismatch",
     title: "An application and Redis disagree about TLS",
@@ -80,6 +87,7 @@ const TLS_MISMATCH: Rule = Rule {
     ]),
     ..Rule::UNKNOWN
 };
+
 const BLOCKED: Rule = Rule {
     id: "client-blocked",
     title: "The network keeps an application from Redis",
@@ -94,6 +102,7 @@ const BLOCKED: Rule = Rule {
     ]),
     ..Rule::UNKNOWN
 };
+
 const CANNOT_LOG_IN: Rule = Rule {
     id: "client-cannot-log-in",
     title: "An application cannot log in to Redis",
@@ -106,6 +115,7 @@ const CANNOT_LOG_IN: Rule = Rule {
     ]),
     ..Rule::UNKNOWN
 };
+
 const WRONG_DATABASE: Rule = Rule {
     id: "client-wrong-database",
     title: "An application selects a database that does not exist",
@@ -119,6 +129,7 @@ const WRONG_DATABASE: Rule = Rule {
     ]),
     ..Rule::UNKNOWN
 };
+
 const ACL_USER_LOST: Rule = Rule {
     id: "acl-user-lost",
     title: "An ACL user exists only in the running process",
@@ -135,6 +146,7 @@ const ACL_USER_LOST: Rule = Rule {
     ]),
     ..Rule::UNKNOWN
 };
+
 const REACHES_REPLICA: Rule = Rule {
     id: "client-reaches-replica",
     title: "An application can reach a replica, which refuses writes",
@@ -151,6 +163,7 @@ const REACHES_REPLICA: Rule = Rule {
     ]),
     ..Rule::UNKNOWN
 };
+
 pub(super) const RULES: &[Rule] = &[
     SWITCHED_OFF,
     URL_INVALID,
@@ -164,7 +177,8 @@ pub(super) const RULES: &[Rule] = &[
     REACHES_REPLICA,
 ];
 
-fn rule(kind: Option<FaultKind>) -> &'static Rule {
+/// Returns the rule for a kind of fault. `None` stands for a failure without a known cause.
+fn rule_for(kind: Option<FaultKind>) -> &'static Rule {
     match kind {
         Some(FaultKind::SwitchedOff) => &SWITCHED_OFF,
         Some(FaultKind::Url) => &URL_INVALID,
@@ -180,152 +194,211 @@ fn rule(kind: Option<FaultKind>) -> &'static Rule {
     }
 }
 
-/// One finding for each connection that failed in the observation or, without one, that would fail.
+/// Returns a draft for each connection that failed in the observation. Without an observation,
+/// returns one for each connection that would fail.
 pub(super) fn drafts(facts: &Facts<'_>, observation: Option<&Observation>) -> Vec<Draft> {
-    let finding = |(index, connection): (usize, &Connection)| {
-        let Some(observation) = observation else { return predicted(connection) };
-        let attempts =
-            || observation.connections.iter().filter(|attempt| attempt.connection == index);
-        let finding = match attempts().find(|attempt| attempt.result.fails()) {
-            Some(attempt) if attempt.result == Reach::Faulty => predicted(connection),
-            Some(attempt) => observed(connection, attempt, observation),
-            // The master may be the same pod again.
-            None if attempts().next().is_some()
-                && connection.fault.as_ref()?.kind == FaultKind::Replica =>
-            {
-                predicted(connection)
-            }
-            None if attempts().next().is_some()
-                && attempts().all(|attempt| attempt.result == Reach::NotTried) =>
-            {
-                // An unhealthy deployment has a finding of its own.
-                predicted(connection).filter(|_| observation.before.problems.is_empty())
-            }
-            None => None,
-        };
-        let mut draft = finding?;
-        draft.finding.events = Vec::from_iter(observation.event);
-        Some(draft)
-    };
-    let current = facts.usage.connections.iter().enumerate().filter(|(_, connection)| {
-        connection.outdated.is_none() && !has_unreadable_port(facts, connection)
-    });
-    let advised = |(index, connection): (usize, &Connection)| {
-        let mut draft = finding((index, connection))?;
-        if let (Some(text), Some(fix)) =
-            (exact_fix(facts, connection, &draft), &mut draft.finding.fix)
-        {
-            fix.text = text;
+    let mut failures = Vec::new();
+    let mut undecided = Vec::new();
+    for (index, connection) in facts.usage.connections.iter().enumerate() {
+        if connection.outdated.is_some() || has_unreadable_port(facts, connection) {
+            continue;
         }
-        Some(draft)
-    };
-    let undecided =
-        current.clone().filter_map(|(_, connection)| left_to_plugin(connection, observation));
-    current.filter_map(advised).chain(undecided).collect()
+
+        let failure = match observation {
+            Some(observation) => draft_from_run(connection, index, observation),
+            None => predicted_failure(connection),
+        };
+        if let Some(mut draft) = failure {
+            if let Some(advice) = exact_fix(facts, connection, &draft)
+                && let Some(fix) = &mut draft.finding.fix
+            {
+                fix.text = advice;
+            }
+            failures.push(draft);
+        }
+
+        if let Some(draft) = plugin_policy_draft(connection, observation) {
+            undecided.push(draft);
+        }
+    }
+
+    failures.extend(undecided);
+    failures
 }
 
-/// Whether its port may only seem wrong, because the API server cannot read the Service of Redis.
-/// That is an error of its own.
+/// Returns the draft for the connection with this index, from the run's attempts to use it.
+fn draft_from_run(
+    connection: &Connection,
+    index: usize,
+    observation: &Observation,
+) -> Option<Draft> {
+    let attempts: Vec<&Attempt> =
+        observation.connections.iter().filter(|attempt| attempt.connection == index).collect();
+
+    let mut draft = match attempts.iter().find(|attempt| attempt.result.fails()) {
+        Some(attempt) if attempt.result == Reach::Faulty => predicted_failure(connection)?,
+        Some(attempt) => observed_failure(connection, attempt, observation)?,
+        None if prediction_stands(connection, &attempts, observation) => {
+            predicted_failure(connection)?
+        }
+        None => return None,
+    };
+    draft.finding.events = Vec::from_iter(observation.event);
+    Some(draft)
+}
+
+/// Whether the predicted fault is reported although none of the attempts failed.
+fn prediction_stands(
+    connection: &Connection,
+    attempts: &[&Attempt],
+    observation: &Observation,
+) -> bool {
+    if attempts.is_empty() {
+        return false;
+    }
+
+    // A working attempt does not refute this fault: the master may be the same pod again.
+    if connection.fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::Replica) {
+        return true;
+    }
+
+    // An unhealthy deployment has a finding of its own.
+    let was_healthy = observation.before.problems.is_empty();
+    was_healthy && attempts.iter().all(|attempt| attempt.result == Reach::NotTried)
+}
+
+/// Whether the connection's port may only seem wrong, because the API server cannot read the
+/// Service of Redis. That is an error of its own.
 fn has_unreadable_port(facts: &Facts<'_>, connection: &Connection) -> bool {
-    let (Some(fault), Some(dial)) = (&connection.fault, &connection.dial) else { return false };
+    let Some(fault) = &connection.fault else { return false };
+    let Some(dial) = &connection.dial else { return false };
+
     let is_about_port_of_redis =
         fault.kind == FaultKind::Port && dial.server == facts.redis.server.id.workload;
     is_about_port_of_redis
         && facts.set.get(&dial.service).is_some_and(|service| !service.misfits().is_empty())
 }
 
-/// A run says nothing about such a connection: its client passes the policies.
-fn left_to_plugin(connection: &Connection, observation: Option<&Observation>) -> Option<Draft> {
+/// Returns a draft if a network plugin's own policy may block the connection. A run says nothing
+/// about such a connection, because it does not enforce that policy.
+fn plugin_policy_draft(
+    connection: &Connection,
+    observation: Option<&Observation>,
+) -> Option<Draft> {
     let policy = connection.plugin_policy.as_ref()?;
     let remedy = "Check that the policy admits the application. If it does, let a rule name its \
                   pods by their labels. `verify --with FILE` can supply such a copy.";
     let source = Source::left_to_plugin(&policy.title, remedy);
+
     let why = format!(
         "{}: the files do not show that {} admits it",
-        start(connection, "may not reach"),
+        opening_clause(connection, "may not reach"),
         policy.title
     );
     let explanation = Explanation { why, ..Explanation::default() }
         .at(policy.place.clone())
         .predicted()
         .fails(source);
-    let mut draft = finding(connection, Some(FaultKind::Blocked), explanation);
+
+    let mut draft = connection_draft(connection, Some(FaultKind::Blocked), explanation);
     draft.finding.events = Vec::from_iter(observation.and_then(|observation| observation.event));
     Some(draft)
 }
 
-/// The advice for these manifests, where the rule's own is for any.
+/// Returns advice that fits these manifests, or `None` to keep the rule's general advice.
 fn exact_fix(facts: &Facts<'_>, connection: &Connection, draft: &Draft) -> Option<String> {
-    let is_compose = facts.is_compose(&facts.redis.server);
-    if draft.is(&BLOCKED)
-        && connection.fault.as_ref().is_some_and(|fault| is_added_label(facts, &fault.place))
-    {
-        Some(network_policy::FIX_FOR_ADDED_LABEL.into())
-    } else if draft.is(&BLOCKED) {
-        Some(
-            if is_compose {
-                "Put both services on one network."
-            } else {
-                "Admit the application in the policy."
-            }
-            .into(),
-        )
+    if draft.is(&BLOCKED) {
+        Some(fix_for_blocked(facts, connection))
     } else if draft.is(&WRONG_PORT) {
-        let (server, service) = (&facts.redis.server, &connection.dial.as_ref()?.service);
-        let is_closed = !is_compose
-            && facts.sentinels().is_empty()
-            && server.services.iter().all(|own| own.key != *service);
-        let is_its_own = connection.dial.as_ref()?.server == server.id.workload && server.port != 0;
-        (is_closed && is_its_own).then(|| {
-            format!("Set the `targetPort` of Service {} to {}.", service.name, server.port)
-        })
+        fix_for_port(facts, connection)
     } else if draft.is(&HOST_NOT_FOUND) {
-        // Any other host may be that of a Redis which other files deploy.
-        let is_meant = connection.fault.as_ref()?.source == Source::Written
-            || connection.address.split(':').next().is_some_and(is_loopback);
-        let named = only_host(facts, connection)
-            .filter(|_| is_meant)
-            .map(|host| format!("Use the host `{host}`."));
-        named.or_else(|| is_compose.then(|| "Use the name of a Redis service as the host.".into()))
+        fix_for_host(facts, connection)
     } else {
         None
     }
+}
+
+fn fix_for_blocked(facts: &Facts<'_>, connection: &Connection) -> String {
+    if connection.fault.as_ref().is_some_and(|fault| is_added_label(facts, &fault.place)) {
+        network_policy::FIX_FOR_ADDED_LABEL.into()
+    } else if facts.is_compose(&facts.redis.server) {
+        "Put both services on one network.".into()
+    } else {
+        "Admit the application in the policy.".into()
+    }
+}
+
+/// Advises changing the Service, if it selects the Redis under test but does not lead to its port.
+fn fix_for_port(facts: &Facts<'_>, connection: &Connection) -> Option<String> {
+    let server = &facts.redis.server;
+    let dial = connection.dial.as_ref()?;
+    if facts.is_compose(server) || !facts.sentinels().is_empty() {
+        return None;
+    }
+
+    let leads_to_port = server.services.iter().any(|service| service.key == dial.service);
+    let selects_server = dial.server == server.id.workload;
+    if leads_to_port || !selects_server || server.port == 0 {
+        return None;
+    }
+    Some(format!("Set the `targetPort` of Service {} to {}.", dial.service.name, server.port))
+}
+
+fn fix_for_host(facts: &Facts<'_>, connection: &Connection) -> Option<String> {
+    let fault = connection.fault.as_ref()?;
+
+    // Any other host may be that of a Redis which other files deploy.
+    let means_this_redis = fault.source == Source::Written
+        || connection.address.split(':').next().is_some_and(is_loopback);
+    if means_this_redis && let Some(host) = host_of_only_redis(facts, connection) {
+        return Some(format!("Use the host `{host}`."));
+    }
+
+    if facts.is_compose(&facts.redis.server) {
+        return Some("Use the name of a Redis service as the host.".into());
+    }
+    None
 }
 
 /// Whether this line of a kustomization adds a label to a selector of a policy.
 fn is_added_label(facts: &Facts<'_>, place: &Place) -> bool {
     let mut fields = facts.set.all.of_kind("NetworkPolicy").flat_map(|policy| &policy.places);
     is_kustomization_file(&place.file)
-        && fields.any(|(pointer, own)| own == place && pointer.contains("/matchLabels/"))
+        && fields.any(|(pointer, origin)| origin == place && pointer.contains("/matchLabels/"))
 }
 
-/// The host by which this client reaches the only Redis of a namespace. A Service of several pods
-/// may lead to replicas.
-fn only_host(facts: &Facts<'_>, connection: &Connection) -> Option<String> {
-    let (server, namespace) = (&facts.redis.server, &facts.redis.server.id.workload.namespace);
-    if facts.pods() != 1
-        || facts
-            .roles
-            .servers()
-            .any(|other| other.id.workload.namespace == *namespace && other.id != server.id)
-    {
+/// Returns the host by which this client would reach the Redis under test. `None` unless that is a
+/// single pod and the only server of its namespace: a Service of several pods may lead to replicas.
+fn host_of_only_redis(facts: &Facts<'_>, connection: &Connection) -> Option<String> {
+    let server = &facts.redis.server;
+    let namespace = &server.id.workload.namespace;
+    let has_other_server = facts
+        .roles
+        .servers()
+        .any(|other| other.id.workload.namespace == *namespace && other.id != server.id);
+    if facts.pods() != 1 || has_other_server {
         return None;
-    } else if facts.is_compose(server) {
+    }
+    if facts.is_compose(server) {
         return Some(facts.object()?.written_name().to_owned());
     }
-    let name = &server.services.iter().min_by_key(|service| service.headless)?.key.name;
-    let host = if connection.workload.namespace == *namespace {
-        name.clone()
-    } else {
-        format!("{name}.{namespace}")
-    };
-    // Its host may be right, and the Service wrong.
-    (connection.address.split(['.', ':']).next() != Some(name.as_str())
-        || connection.workload.namespace != *namespace)
-        .then_some(host)
+
+    // Prefer a Service that is not headless.
+    let service = server.services.iter().min_by_key(|service| service.headless)?;
+    let name = &service.key.name;
+    if connection.workload.namespace != *namespace {
+        return Some(format!("{name}.{namespace}"));
+    }
+
+    // The client's host may be right, and the Service wrong.
+    if connection.address.split(['.', ':']).next() == Some(name.as_str()) {
+        return None;
+    }
+    Some(name.clone())
 }
 
-fn predicted(connection: &Connection) -> Option<Draft> {
+/// Returns the draft for the fault that the manifests show, or `None` if they show none.
+fn predicted_failure(connection: &Connection) -> Option<Draft> {
     let Fault { kind, why, place, source } = connection.fault.as_ref()?;
     let (verb, when) = match kind {
         FaultKind::SwitchedOff => ("does not use", ""),
@@ -333,101 +406,150 @@ fn predicted(connection: &Connection) -> Option<Draft> {
         FaultKind::Replica => ("would lose", " at a failover"),
         _ => ("cannot use", ""),
     };
-    let explanation = Explanation {
-        why: format!("{}{when}: {why}", start(connection, verb)),
-        ..Explanation::default()
-    };
-    let explanation = explanation.at(place.clone()).predicted();
+    let why = format!("{}{when}: {why}", opening_clause(connection, verb));
+
+    let explanation = Explanation { why, ..Explanation::default() }.at(place.clone()).predicted();
     let explanation = match kind {
         FaultKind::SwitchedOff => explanation.rests_on(source.clone()),
         _ if kind.needs_event() => explanation,
         _ => explanation.fails(source.clone()),
     };
-    Some(finding(connection, Some(*kind), explanation))
+    Some(connection_draft(connection, Some(*kind), explanation))
 }
 
-fn observed(
+/// Returns the draft for a failed attempt. It names the predicted fault if that fits the failure.
+fn observed_failure(
     connection: &Connection,
     attempt: &Attempt,
     observation: &Observation,
 ) -> Option<Draft> {
     let dial = connection.dial.as_ref()?;
-    let worked = connection.old_logins.iter().any(|old| old.user() == dial.login.user())
-        || observation
-            .connections
-            .iter()
-            .any(|other| other.connection == attempt.connection && other.result == Reach::Works);
-    let has_user = matches!(dial.login, Login::Given { user: Some(_), .. });
-    let says = |words| attempt.reason.as_ref().is_some_and(|reason| reason.contains(words));
-    let (kind, why) = match attempt.result {
-        Reach::ReadOnly if is_reported_for_service(dial, observation) => return None,
-        Reach::ReadOnly if attempt.after_event => {
-            (Some(FaultKind::Replica), "it stays with the old master, which is a replica")
-        }
-        Reach::ReadOnly => (Some(FaultKind::Replica), "its address leads to a replica"),
-        Reach::LoginRefused if has_user && worked => {
-            (Some(FaultKind::UserLost), "Redis no longer has its ACL user")
-        }
-        Reach::LoginRefused => (Some(FaultKind::Login), "Redis refuses its login"),
-        Reach::NeedlessPassword => (Some(FaultKind::Login), NEEDLESS_PASSWORD[0]),
-        Reach::Unresolved => (Some(FaultKind::Host), "its host has no address"),
-        _ if says("DB index") || says("SELECT is not allowed") => {
-            (Some(FaultKind::Database), "Redis does not have its database")
-        }
-        _ => (None, "Redis is running, and this connection fails"),
-    };
-    // The manifests show the cause of what the run saw, unless they predict something for later.
-    let known = connection.fault.as_ref().filter(|fault| {
-        kind == Some(fault.kind) && fault.kind != FaultKind::Replica
-            || fault.kind < FaultKind::Login
-    });
-    // A guess failed before the run came to the fault that the files prove.
-    if known.is_none()
-        && !attempt.after_event
-        && connection.fault.as_ref().is_some_and(|fault| connection.sources.prove(fault))
-    {
-        return predicted(connection);
+    if attempt.result == Reach::ReadOnly && is_reported_for_service(dial, observation) {
+        return None;
     }
+
+    let has_user = matches!(dial.login, Login::Given { user: Some(_), .. });
+    let has_worked = has_ever_worked(connection, dial, attempt, observation);
+    let observed = ObservedFault::from_attempt(attempt, has_user && has_worked);
+    let predicted = connection.fault.as_ref();
+    let known_cause = predicted.filter(|fault| observed.is_explained_by(fault));
+
+    // A guess failed before the run came to the fault that the files prove.
+    if known_cause.is_none()
+        && !attempt.after_event
+        && predicted.is_some_and(|fault| connection.sources.prove(fault))
+    {
+        return predicted_failure(connection);
+    }
+
+    // A change that gives a working client another user means that user to be sent.
+    let has_new_user = has_user && !has_worked && !connection.old_logins.is_empty();
+    let source = match known_cause {
+        Some(fault) if !has_new_user || fault.kind != FaultKind::Login => fault.source.clone(),
+        _ => attempt_source(attempt),
+    };
+
+    let (kind, cause, place) = match known_cause {
+        Some(fault) => (Some(fault.kind), fault.why.as_str(), &fault.place),
+        None => (observed.kind, observed.why, &connection.place),
+    };
     let when = if attempt.after_event { " after the event" } else { "" };
-    let why = format!(
-        "{}{when}: {}",
-        start(connection, "cannot use"),
-        known.map_or(why, |fault| &fault.why)
-    );
+    let why = format!("{}{when}: {cause}", opening_clause(connection, "cannot use"));
     let explanation = Explanation { why, ..Explanation::default() }
-        .at(known.map_or(&connection.place, |fault| &fault.place).clone());
-    let seen = if attempt.result == Reach::NeedlessPassword {
+        .at(place.clone())
+        .quote(attempt.reason.as_deref())
+        .fails(source);
+    Some(connection_draft(connection, kind, explanation))
+}
+
+/// Whether the client reached Redis as this user before an upgrade, or in another attempt.
+fn has_ever_worked(
+    connection: &Connection,
+    dial: &Dial,
+    attempt: &Attempt,
+    observation: &Observation,
+) -> bool {
+    let mut attempts =
+        observation.connections.iter().filter(|other| other.connection == attempt.connection);
+    connection.old_logins.iter().any(|old| old.user() == dial.login.user())
+        || attempts.any(|other| other.result == Reach::Works)
+}
+
+/// Returns how the failure of an attempt is known. That a needless password makes the application
+/// fail is a guess about its client library.
+pub(super) fn attempt_source(attempt: &Attempt) -> Source {
+    if attempt.result == Reach::NeedlessPassword {
         Source::inferred(NEEDLESS_PASSWORD[1])
     } else {
         Source::Observed
-    };
-    // A change that gives a working client another user means that user to be sent.
-    let has_new_user = has_user && !worked && !connection.old_logins.is_empty();
-    let source = known
-        .filter(|fault| !has_new_user || fault.kind != FaultKind::Login)
-        .map_or(seen, |fault| fault.source.clone());
-    let explanation = explanation.quote(attempt.reason.as_deref()).fails(source);
-    Some(finding(connection, known.map(|fault| fault.kind).or(kind), explanation))
+    }
 }
 
-/// Whether `service-selects-replicas` says it.
+/// The fault that a failed attempt suggests by itself.
+struct ObservedFault {
+    /// `None` if the attempt does not show the cause.
+    kind: Option<FaultKind>,
+    why: &'static str,
+}
+
+impl ObservedFault {
+    /// `had_working_user` says whether the client logs in as an ACL user that once worked.
+    fn from_attempt(attempt: &Attempt, had_working_user: bool) -> Self {
+        let error = attempt.reason.as_deref().unwrap_or_default();
+        let (kind, why) = match attempt.result {
+            Reach::ReadOnly if attempt.after_event => {
+                (Some(FaultKind::Replica), "it stays with the old master, which is a replica")
+            }
+            Reach::ReadOnly => (Some(FaultKind::Replica), "its address leads to a replica"),
+            Reach::LoginRefused if had_working_user => {
+                (Some(FaultKind::UserLost), "Redis no longer has its ACL user")
+            }
+            Reach::LoginRefused => (Some(FaultKind::Login), "Redis refuses its login"),
+            Reach::NeedlessPassword => (Some(FaultKind::Login), NEEDLESS_PASSWORD[0]),
+            Reach::Unresolved => (Some(FaultKind::Host), "its host has no address"),
+            _ if error.contains("DB index") || error.contains("SELECT is not allowed") => {
+                (Some(FaultKind::Database), "Redis does not have its database")
+            }
+            _ => (None, "Redis is running, and this connection fails"),
+        };
+        Self { kind, why }
+    }
+
+    /// Whether the fault in the manifests is the cause of what the run saw. It is not if it only
+    /// predicts something for later.
+    fn is_explained_by(&self, fault: &Fault) -> bool {
+        let strikes_before_login = fault.kind < FaultKind::Login;
+        let is_same_kind = self.kind == Some(fault.kind);
+        strikes_before_login || (is_same_kind && fault.kind != FaultKind::Replica)
+    }
+}
+
+/// Whether the rule `service-selects-replicas` already reports that the Service leads to a replica.
 fn is_reported_for_service(dial: &Dial, observation: &Observation) -> bool {
-    let is_sampled = observation.services.iter().any(|sample| {
-        sample.service == dial.service.name && sample.read_only > 0 && sample.application.is_some()
-    });
-    is_sampled
-        || dial.via == Via::Service
-            && observation.faults.iter().any(|fault| fault.stranded.is_some())
-            && observation.route.service() == Some(&dial.service.name)
+    let service = &dial.service.name;
+    let has_read_only_sample = observation
+        .services
+        .iter()
+        .filter(|sample| sample.service == *service)
+        .any(|sample| sample.read_only > 0 && sample.application.is_some());
+    if has_read_only_sample {
+        return true;
+    }
+
+    let clients_missed_failover = observation.faults.iter().any(|fault| fault.stranded.is_some());
+    dial.via == Via::Service
+        && clients_missed_failover
+        && observation.route.service() == Some(&dial.service.name)
 }
 
-/// `Deployment shop/web cannot use redis:6379 (REDIS_URL)`.
-fn start(connection: &Connection, verb: &str) -> String {
+/// Returns the start of a finding's text: `Deployment shop/web cannot use redis:6379 (REDIS_URL)`.
+fn opening_clause(connection: &Connection, verb: &str) -> String {
     let address = if connection.address.is_empty() { "its URL" } else { &connection.address };
     format!("{} {verb} {address} ({})", connection.client(), connection.setting)
 }
 
-fn finding(
+/// Makes a draft that blames the client's workload, under the rule for this kind of fault.
+fn connection_draft(
     connection: &Connection,
     kind: Option<FaultKind>,
     mut explanation: Explanation,
@@ -435,5 +557,5 @@ fn finding(
     explanation.evidence.clear();
     explanation.subject = connection.workload.to_string();
     explanation.sources.extend(connection.sources.of(kind).cloned());
-    Draft::new(rule(kind), explanation.hint_if(connection.is_assumed))
+    Draft::new(rule_for(kind), explanation.hint_if(connection.is_assumed))
 }

@@ -1,4 +1,7 @@
 //! Decides which symptoms only follow from another one.
+//!
+//! One fault often shows as several symptoms: a Redis that crash-loops also leaves its replicas
+//! without a master. Only the *root* symptom gets a finding, and its *effects* become evidence.
 
 use crate::{
     rules::{
@@ -8,136 +11,127 @@ use crate::{
     },
     survival::{
         result::SymptomKind,
-        view::{Member, ProblemKind as Kind},
+        view::{Member, Monitor, Problem, ProblemKind as Kind},
         wordings::Logged,
     },
 };
 use std::collections::BTreeSet;
 
-/// Sorts causes before their consequences.
-pub(super) fn order(context: &Context<'_>) -> (bool, u8) {
+/// The problems that failovers which contradict each other can cause.
+const ROLE_PROBLEMS: [Kind; 6] = [
+    Kind::NoMaster,
+    Kind::SeveralMasters,
+    Kind::ReplicaNotSynced,
+    Kind::RefusesWrites,
+    Kind::SentinelWithoutMaster,
+    Kind::ClientsFail,
+];
+
+/// The place of a symptom in a chain of causes. A symptom can only explain those that sort after
+/// it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum SymptomRank {
+    CannotRun,
+    NotAnswering,
+    MissingPod,
+    NotPromoted,
+    NoSingleMaster,
+    NoLinkToMaster,
+    RefusesWrites,
+    AnswersButNotReady,
+    WaitsForEarlierPod,
+    Other,
+    Limit,
+}
+
+/// Returns a key that sorts causes before their consequences. Symptoms from before the event come
+/// first.
+pub(super) fn order(context: &Context<'_>) -> (bool, SymptomRank) {
     let rank = match context.problem().map(|problem| problem.kind) {
-        Some(Kind::Crash | Kind::Protected | Kind::Unschedulable) => 0,
-        Some(Kind::NotReady) if !context.member().is_some_and(Member::answers) => 1,
-        Some(Kind::MissingPod) if !waits_for_a_pod(context) => 2,
-        None if context.is_not_promoted() => 3,
-        Some(Kind::NoMaster | Kind::SeveralMasters | Kind::ClusterSplit) => 4,
-        Some(Kind::ReplicaNotSynced | Kind::SentinelWithoutMaster) => 5,
-        Some(Kind::RefusesWrites) => 6,
-        Some(Kind::NotReady) => 7,
-        Some(Kind::MissingPod) => 8,
-        None if matches!(context.symptom.kind, SymptomKind::Limit(_)) => 10,
-        _ => 9,
-    };
-    (!matches!(context.symptom.kind, SymptomKind::Unhealthy(_)), rank)
-}
-
-/// A StatefulSet creates no further pod while one is not ready.
-fn waits_for_a_pod(context: &Context<'_>) -> bool {
-    let workload = &context.server().id.workload;
-    workload.kind == "StatefulSet"
-        && context.view().members.iter().any(|member| {
-            member.workload == workload.to_string()
-                && (!member.ready || member.blocked_sidecar.is_some())
-        })
-}
-
-/// Whether this replica cannot connect to the master that the Sentinel in its pod monitors.
-fn cannot_reach_the_monitored(replica: &Context<'_>) -> bool {
-    let Some(member) = replica.member().filter(|_| replica.is(&[Kind::ReplicaNotSynced])) else {
-        return false;
-    };
-    let master =
-        member.redis().filter(|redis| !redis.link_up).and_then(|redis| redis.follows.as_ref());
-    replica
-        .view()
-        .monitors()
-        .any(|(sentinel, monitor)| sentinel.pod == member.pod && master == Some(&monitor.host))
-        && last_error(replica).is_some_and(|line| !Logged::LoginRefused.is_in(line))
-}
-
-/// Whether several Sentinels knew a replica but no other Sentinel before the event, and needed no
-/// other vote to fail over.
-fn sentinels_act_alone(root: &Context<'_>) -> bool {
-    let alone = root.view().monitors().filter(|(_, monitor)| {
-        monitor.quorum == 1
-            && monitor.other_sentinels == 0
-            && !monitor.reachable_replicas.is_empty()
-    });
-    matches!(root.symptom.kind, SymptomKind::Unhealthy(_))
-        && root.is(&[Kind::SentinelWithoutPeers, Kind::SentinelWithoutMaster])
-        && alone.map(|(member, _)| &member.pod).collect::<BTreeSet<_>>().len() > 1
-}
-
-/// Whether failovers that contradict each other explain the symptom, of which this rule confirms a
-/// cause if it is taken alone.
-fn is_of_rival_failovers(effect: &Context<'_>, rule: Option<&Rule>) -> bool {
-    let roles = [
-        Kind::NoMaster,
-        Kind::SeveralMasters,
-        Kind::ReplicaNotSynced,
-        Kind::RefusesWrites,
-        Kind::SentinelWithoutMaster,
-        Kind::ClientsFail,
-    ];
-    let view = effect.view();
-    let has_wrong_roles = match effect.symptom.kind {
-        SymptomKind::NotRecovered(_) if effect.is(&roles) => {
-            view.masters().count() != 1
-                || view.monitors().any(|(_, monitor)| view.names_a_replica(monitor))
+        Some(Kind::Crash | Kind::Protected | Kind::Unschedulable) => SymptomRank::CannotRun,
+        Some(Kind::NotReady) if context.member().is_some_and(Member::answers) => {
+            SymptomRank::AnswersButNotReady
         }
-        SymptomKind::LostInFlight { two_masters, .. } => two_masters,
-        SymptomKind::Lost { .. } => false,
-        _ => return false,
+        Some(Kind::NotReady) => SymptomRank::NotAnswering,
+        Some(Kind::MissingPod) if waits_for_a_pod(context) => SymptomRank::WaitsForEarlierPod,
+        Some(Kind::MissingPod) => SymptomRank::MissingPod,
+        Some(Kind::NoMaster | Kind::SeveralMasters | Kind::ClusterSplit) => {
+            SymptomRank::NoSingleMaster
+        }
+        Some(Kind::ReplicaNotSynced | Kind::SentinelWithoutMaster) => SymptomRank::NoLinkToMaster,
+        Some(Kind::RefusesWrites) => SymptomRank::RefusesWrites,
+        None if context.is_not_promoted() => SymptomRank::NotPromoted,
+        None if matches!(context.symptom.kind, SymptomKind::Limit(_)) => SymptomRank::Limit,
+        _ => SymptomRank::Other,
     };
-    // At an upgrade, the Sentinels were those of the old manifests.
-    !effect.observation.is_upgrade()
-        && rule.is_none_or(|rule| has_wrong_roles && causes::OF_ROLES.contains(&rule.id))
+    (!context.is_before_event(), rank)
 }
 
-/// Whether `root`, which sorts earlier, explains `effect`. `rule` confirms a cause of `effect`
-/// alone.
+/// Whether `effect` follows from `root`, which sorts earlier. `rule` is the rule that confirms a
+/// cause of `effect` if that symptom is taken alone.
 pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>, rule: Option<&Rule>) -> bool {
     let Some(cause) = root.problem() else {
         return root.is_not_promoted() && effect.is(&[Kind::NoMaster]);
     };
-    if sentinels_act_alone(root) && is_of_rival_failovers(effect, rule) {
+    if sentinels_act_alone(root) && follows_from_rival_failovers(effect, rule) {
         return true;
     }
-    let of_sentinel =
-        root.facts.roles.sentinels.iter().any(|sentinel| sentinel.server.id == root.server().id);
-    let (redis_down, sentinel_down) =
-        (root.is_down() && !of_sentinel, root.is_down() && of_sentinel);
-    let Some(problem) = effect.problem() else {
-        return match effect.symptom.kind {
-            SymptomKind::NotPromoted { .. } => {
-                matches!(root.symptom.kind, SymptomKind::Unhealthy(_))
-                    && (root.is_down()
-                        || root.is(&[
-                            Kind::ReplicaNotSynced,
-                            Kind::SentinelWithoutMaster,
-                            Kind::SentinelWithoutPeers,
-                        ]))
-            }
-            SymptomKind::LostInFlight { two_masters, .. } => {
-                two_masters && cause.kind == Kind::SeveralMasters
-            }
-            SymptomKind::StuckRollout => cause.kind <= Kind::NotReady,
-            _ => false,
-        };
-    };
-    if order(effect).0 != order(root).0 {
-        return false;
+
+    match effect.problem() {
+        Some(problem) => {
+            effect.is_before_event() == root.is_before_event()
+                && problem_follows(effect, problem, root, cause)
+        }
+        None => outcome_follows(effect, root, cause),
     }
-    // A pod that is not ready has no name, so nobody finds it.
-    let hides_pod = cause.kind == Kind::Crash
+}
+
+/// Whether a symptom that is no health problem, such as lost writes, follows from the root's
+/// problem `cause`.
+fn outcome_follows(effect: &Context<'_>, root: &Context<'_>, cause: &Problem) -> bool {
+    match effect.symptom.kind {
+        SymptomKind::NotPromoted { .. } => {
+            let prevents_failover = root.is(&[
+                Kind::ReplicaNotSynced,
+                Kind::SentinelWithoutMaster,
+                Kind::SentinelWithoutPeers,
+            ]);
+            root.is_before_event() && (root.is_down() || prevents_failover)
+        }
+        SymptomKind::LostInFlight { two_masters, .. } => {
+            two_masters && cause.kind == Kind::SeveralMasters
+        }
+        SymptomKind::StuckRollout => cause.kind <= Kind::NotReady,
+        _ => false,
+    }
+}
+
+/// Whether the effect's health problem follows from the root's problem `cause`.
+fn problem_follows(
+    effect: &Context<'_>,
+    problem: &Problem,
+    root: &Context<'_>,
+    cause: &Problem,
+) -> bool {
+    let sentinels = &root.facts.roles.sentinels;
+    let root_is_sentinel = sentinels.iter().any(|sentinel| sentinel.server.id == root.server().id);
+    let redis_down = root.is_down() && !root_is_sentinel;
+    let sentinel_down = root.is_down() && root_is_sentinel;
+    let same_workload = cause.workload == problem.workload;
+    let same_pod = cause.pod == problem.pod;
+
+    // A pod that is not ready has no DNS name, so the other servers cannot find it.
+    let sidecar_hides_pod = cause.kind == Kind::Crash
         && root.member().is_some_and(|member| member.answers() && member.blocked_sidecar.is_some());
-    let no_single_master = hides_pod
-        || root.is(&[Kind::NoMaster, Kind::SeveralMasters, Kind::ClusterSplit])
-        || redis_down && effect.view().masters().next().is_none();
-    let holds_up_redis =
-        sentinel_down && waits_for_a_pod(root) && cause.workload == problem.workload;
-    let lacks_replica = redis_down || holds_up_redis || cause.kind == Kind::ReplicaNotSynced;
+    let master_down = redis_down && effect.view().masters().next().is_none();
+    let no_single_master = sidecar_hides_pod
+        || master_down
+        || root.is(&[Kind::NoMaster, Kind::SeveralMasters, Kind::ClusterSplit]);
+
+    let sentinel_delays_redis = sentinel_down && waits_for_a_pod(root) && same_workload;
+    let lacks_replica = redis_down || sentinel_delays_redis || cause.kind == Kind::ReplicaNotSynced;
+    let lacks_redis = no_single_master || lacks_replica;
+
     match problem.kind {
         Kind::Crash
         | Kind::Protected
@@ -145,29 +139,104 @@ pub(super) fn follows(effect: &Context<'_>, root: &Context<'_>, rule: Option<&Ru
         | Kind::SeveralMasters
         | Kind::SentinelTilt => false,
         Kind::MissingPod => {
-            cause.workload == problem.workload
-                && cause.kind <= Kind::NotReady
-                && waits_for_a_pod(effect)
+            same_workload && cause.kind <= Kind::NotReady && waits_for_a_pod(effect)
         }
-        Kind::NotReady => cause.pod == problem.pod,
+        Kind::NotReady => same_pod,
         Kind::NoMaster | Kind::ClusterSplit => redis_down,
         Kind::ReplicaNotSynced => no_single_master,
         Kind::SentinelWithoutMaster => {
-            no_single_master || cause.pod == problem.pod && cannot_reach_the_monitored(root)
+            no_single_master || (same_pod && cannot_reach_monitored_master(root))
         }
         Kind::RefusesWrites => {
-            (no_single_master || lacks_replica)
-                && effect.refusal("NOREPLICAS").or_else(|| effect.refusal("CLUSTERDOWN")).is_some()
+            lacks_redis
+                && (effect.refusal("NOREPLICAS").is_some()
+                    || effect.refusal("CLUSTERDOWN").is_some())
         }
         Kind::SentinelWithoutPeers => {
-            no_single_master
-                || lacks_replica
-                || sentinel_down
-                || cause.kind == Kind::SentinelWithoutMaster
+            lacks_redis || sentinel_down || cause.kind == Kind::SentinelWithoutMaster
         }
         Kind::ClientsFail => {
             effect.refusal("READONLY").is_none()
                 && (cause.kind <= Kind::ClusterSplit || cause.kind == Kind::SentinelWithoutMaster)
         }
+    }
+}
+
+/// Whether the server's workload is a StatefulSet with a pod that is not ready. It then creates no
+/// further pod.
+fn waits_for_a_pod(context: &Context<'_>) -> bool {
+    let workload = &context.server().id.workload;
+    if workload.kind != "StatefulSet" {
+        return false;
+    }
+
+    let members = &context.view().members;
+    members
+        .iter()
+        .filter(|member| member.workload == workload.to_string())
+        .any(|member| !member.ready || member.blocked_sidecar.is_some())
+}
+
+/// Whether this replica cannot connect to the master that the Sentinel in its pod monitors.
+fn cannot_reach_monitored_master(replica: &Context<'_>) -> bool {
+    if !replica.is(&[Kind::ReplicaNotSynced]) {
+        return false;
+    }
+    let Some(member) = replica.member() else { return false };
+
+    let unreachable_master =
+        member.redis().filter(|redis| !redis.link_up).and_then(|redis| redis.follows.as_ref());
+    let is_monitored = replica
+        .view()
+        .monitors()
+        .filter(|(sentinel, _)| sentinel.pod == member.pod)
+        .any(|(_, monitor)| unreachable_master == Some(&monitor.host));
+    is_monitored && last_error(replica).is_some_and(|line| !Logged::LoginRefused.is_in(line))
+}
+
+/// Whether, before the event, several Sentinels could each fail over on their own.
+fn sentinels_act_alone(root: &Context<'_>) -> bool {
+    if !root.is_before_event()
+        || !root.is(&[Kind::SentinelWithoutPeers, Kind::SentinelWithoutMaster])
+    {
+        return false;
+    }
+
+    let lone_pods: BTreeSet<_> = root
+        .view()
+        .monitors()
+        .filter(|(_, monitor)| can_fail_over_alone(monitor))
+        .map(|(sentinel, _)| &sentinel.pod)
+        .collect();
+    lone_pods.len() > 1
+}
+
+/// Whether a Sentinel knows a replica but no other Sentinel, and needs no other vote.
+fn can_fail_over_alone(monitor: &Monitor) -> bool {
+    monitor.quorum == 1 && monitor.other_sentinels == 0 && !monitor.reachable_replicas.is_empty()
+}
+
+/// Whether failovers that contradict each other explain the symptom. `rule` is the rule that
+/// confirms a cause if the symptom is taken alone.
+fn follows_from_rival_failovers(effect: &Context<'_>, rule: Option<&Rule>) -> bool {
+    // At an upgrade, the Sentinels were those of the old manifests.
+    if effect.observation.is_upgrade() {
+        return false;
+    }
+
+    let view = effect.view();
+    let has_wrong_roles = match effect.symptom.kind {
+        SymptomKind::NotRecovered(_) if effect.is(&ROLE_PROBLEMS) => {
+            view.masters().count() != 1
+                || view.monitors().any(|(_, monitor)| view.names_a_replica(monitor))
+        }
+        SymptomKind::LostInFlight { two_masters, .. } => two_masters,
+        SymptomKind::Lost { .. } => false,
+        _ => return false,
+    };
+
+    match rule {
+        Some(rule) => has_wrong_roles && causes::OF_ROLES.contains(&rule.id),
+        None => true,
     }
 }

@@ -1,4 +1,8 @@
-//! One symptom, with the parts of the observation and of the manifests that it concerns.
+//! Gives a rule one symptom, with the parts of the observation and of the manifests that it
+//! concerns.
+//!
+//! A *view* is the state of the deployment at one moment, and a *member* is one Redis or Sentinel
+//! container in a view. A *server* is that container as the manifests describe it.
 
 use crate::{
     manifest::{
@@ -15,6 +19,7 @@ use crate::{
     },
 };
 
+/// A symptom that the rules try to explain.
 pub(super) struct Context<'a> {
     pub(super) facts: &'a Facts<'a>,
     pub(super) observation: &'a Observation,
@@ -22,12 +27,13 @@ pub(super) struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    /// Blames the server that has the symptom.
+    /// Starts an explanation that blames the server with the symptom.
     pub(super) fn explain(&self, why: impl Into<String>) -> Explanation {
         Explanation::new(self.server(), why)
     }
 
-    /// What happened, where the cause does not say so.
+    /// Returns the words that go before the cause and say what happened. Empty where the cause
+    /// says that itself.
     pub(super) fn headline(&self) -> &'static str {
         match self.symptom.kind {
             SymptomKind::Lost { .. } => "Acknowledged writes were lost: ",
@@ -38,6 +44,7 @@ impl<'a> Context<'a> {
         }
     }
 
+    /// Returns the health problem, if the symptom is one from before or after the event.
     pub(super) fn problem(&self) -> Option<&'a Problem> {
         match &self.symptom.kind {
             SymptomKind::Unhealthy(problem) | SymptomKind::NotRecovered(problem) => Some(problem),
@@ -45,21 +52,36 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// The problem, if it is of one of these kinds.
+    /// Returns the health problem, if it is of one of these kinds.
     pub(super) fn problem_of(&self, kinds: &[ProblemKind]) -> Option<&'a Problem> {
         self.problem().filter(|problem| kinds.contains(&problem.kind))
     }
 
+    /// Whether the symptom is a health problem of one of these kinds.
     pub(super) fn is(&self, kinds: &[ProblemKind]) -> bool {
         self.problem_of(kinds).is_some()
     }
 
-    /// The event's measurements, if the symptom is that it ran into this limit.
+    /// Returns the event's measurements, if the symptom is that it ran into this limit.
     pub(super) fn limit(&self, limit: Limit) -> Option<&'a Capacity> {
-        self.observation
-            .capacity
-            .as_ref()
-            .filter(|_| self.symptom.kind == SymptomKind::Limit(limit))
+        if self.symptom.kind != SymptomKind::Limit(limit) {
+            return None;
+        }
+        self.observation.capacity.as_ref()
+    }
+
+    /// Whether the symptom is a problem that the deployment had before any fault.
+    pub(super) fn is_before_event(&self) -> bool {
+        matches!(self.symptom.kind, SymptomKind::Unhealthy(_))
+    }
+
+    fn is_not_recovered(&self) -> bool {
+        matches!(self.symptom.kind, SymptomKind::NotRecovered(_))
+    }
+
+    /// Whether the symptom is that writes from before the event are missing.
+    pub(super) fn lost_earlier_writes(&self) -> bool {
+        matches!(self.symptom.kind, SymptomKind::Lost { .. })
     }
 
     pub(super) fn is_not_promoted(&self) -> bool {
@@ -72,6 +94,7 @@ impl<'a> Context<'a> {
             && !self.member().is_some_and(|member| member.answers() && member.ready)
     }
 
+    /// Returns the injected fault, if the symptom is about the failover that it should cause.
     pub(super) fn fault(&self) -> Option<&'a Fault> {
         match self.symptom.kind {
             SymptomKind::NotPromoted { fault } | SymptomKind::NoMajority { fault, .. } => {
@@ -81,7 +104,7 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// The shard that lost writes.
+    /// Returns the shard that lost writes, or `None` for any other symptom.
     pub(super) fn shard(&self) -> Option<&'a Shard> {
         match self.symptom.kind {
             SymptomKind::Lost { shard } | SymptomKind::LostInFlight { shard, .. } => {
@@ -91,89 +114,108 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// The shard that lost writes, unless only processes from before the event were master: then
-    /// the disk played no part.
+    /// Returns the shard that lost writes, if a restart can explain the loss.
     pub(super) fn restarted_shard(&self) -> Option<&'a Shard> {
-        let is_old = |member: &Member| {
-            member.run_id.is_some()
-                && self
-                    .observation
-                    .before
-                    .view
-                    .members
-                    .iter()
-                    .any(|old| old.run_id == member.run_id)
-        };
-        let restarted =
-            self.later_views().flat_map(View::masters).any(|(member, _)| !is_old(member));
+        // If only processes from before the event were master, the disk played no part.
+        let has_restarted_master = self
+            .later_views()
+            .flat_map(View::masters)
+            .any(|(master, _)| !self.ran_before_event(master));
+        if !has_restarted_master {
+            return None;
+        }
+
         let is_replicated = self.observation.before.view.replicas().next().is_some();
-        let in_flight = matches!(self.symptom.kind, SymptomKind::LostInFlight { two_masters, .. } if two_masters || is_replicated);
-        self.shard().filter(|_| restarted && !in_flight)
+        match self.symptom.kind {
+            SymptomKind::LostInFlight { two_masters, .. } if two_masters || is_replicated => None,
+            _ => self.shard(),
+        }
     }
 
-    /// The shard that lost earlier writes at an upgrade, and the master that has its place now.
+    /// Whether this member's process was already running before the event.
+    fn ran_before_event(&self, member: &Member) -> bool {
+        let old_members = &self.observation.before.view.members;
+        member.run_id.is_some() && old_members.iter().any(|old| old.run_id == member.run_id)
+    }
+
+    /// Returns the shard that lost earlier writes at an upgrade, first as it was before the upgrade
+    /// and then with its new master.
     pub(super) fn upgraded_shard(&self) -> Option<(&'a Shard, &'a Shard)> {
-        let old = self
-            .restarted_shard()
-            .filter(|_| matches!(self.symptom.kind, SymptomKind::Lost { .. }))?;
-        let pod = &old.read_back.as_ref()?.pod;
-        Some((old, self.observation.upgrade.as_ref()?.shards.iter().find(|new| new.pod == *pod)?))
+        let old = self.restarted_shard()?;
+        if !self.lost_earlier_writes() {
+            return None;
+        }
+
+        let new_master = &old.read_back.as_ref()?.pod;
+        let upgrade = self.observation.upgrade.as_ref()?;
+        let new = upgrade.shards.iter().find(|shard| shard.pod == *new_master)?;
+        Some((old, new))
     }
 
-    /// The server that was read back, or else the one with the symptom.
+    /// Returns the server from which the data was read back, or else the one with the symptom.
     pub(super) fn new_server(&self) -> &'a Server {
-        let pod = self.shard().and_then(|shard| Some(&shard.read_back.as_ref()?.pod));
-        let member = self.view().redis().find(|(member, _)| Some(&member.pod) == pod);
-        member.map_or_else(|| self.server(), |(member, _)| self.facts.server_of(member))
+        let pod = self.read_back_pod();
+        match self.view().redis().find(|(member, _)| Some(&member.pod) == pod) {
+            Some((member, _)) => self.facts.server_of(member),
+            None => self.server(),
+        }
     }
 
-    /// The views since the event began.
+    /// Returns the pod from which the shard's data was read back after the event.
+    fn read_back_pod(&self) -> Option<&'a String> {
+        let read_back = self.shard()?.read_back.as_ref()?;
+        Some(&read_back.pod)
+    }
+
+    /// Returns the views since the event began.
     pub(super) fn later_views(&self) -> impl Iterator<Item = &'a View> {
         self.observation.views.iter().chain(self.observation.after.iter().map(|after| &after.view))
     }
 
-    /// The deployment when the symptom was seen.
+    /// Returns the state of the deployment when the symptom was seen.
     pub(super) fn view(&self) -> &'a View {
         if let Some(election) = self.fault().and_then(|fault| fault.election.as_ref()) {
             return &election.view;
         }
-        let after = self
-            .observation
-            .after
-            .as_ref()
-            .filter(|_| !matches!(self.symptom.kind, SymptomKind::Unhealthy(_)));
-        &after.unwrap_or(&self.observation.before).view
+        match &self.observation.after {
+            Some(after) if !self.is_before_event() => &after.view,
+            _ => &self.observation.before.view,
+        }
     }
 
-    /// The member with the problem, or the master that the event hit as it was before.
+    /// Returns the member with the problem. For other symptoms, returns the master that the event
+    /// hit, as it was before the event.
     pub(super) fn member(&self) -> Option<&'a Member> {
         if let Some(problem) = self.problem() {
+            // Prefer the problem's own container to any other of its pod.
             let in_pod = self.view().members.iter().filter(|member| member.pod == problem.pod);
             return in_pod.min_by_key(|member| member.container != problem.container);
         }
-        let at_limit = self
-            .observation
-            .faults
-            .last()
-            .filter(|_| matches!(self.symptom.kind, SymptomKind::Limit(_)));
-        let pod = self
-            .shard()
-            .map(|shard| &shard.pod)
-            .or_else(|| Some(&self.fault()?.master))
-            .or_else(|| at_limit?.pods.first())?;
-        self.observation
-            .before
-            .view
-            .members
-            .iter()
-            .find(|member| member.pod == *pod && !member.is_sentinel)
+
+        let pod = self.pod_hit_by_event()?;
+        let old_members = &self.observation.before.view.members;
+        old_members.iter().find(|member| member.pod == *pod && !member.is_sentinel)
     }
 
-    /// The Redis that [`Self::server`] is, unless that is a Sentinel.
+    fn pod_hit_by_event(&self) -> Option<&'a String> {
+        if let Some(shard) = self.shard() {
+            return Some(&shard.pod);
+        }
+        if let Some(fault) = self.fault() {
+            return Some(&fault.master);
+        }
+        match self.symptom.kind {
+            SymptomKind::Limit(_) => self.observation.faults.last()?.pods.first(),
+            _ => None,
+        }
+    }
+
+    /// Returns [`Self::server`] as a Redis, or `None` if it is a Sentinel.
     pub(super) fn redis(&self) -> Option<&'a Redis> {
         self.facts.roles.redis.iter().find(|redis| redis.server.id == self.server().id)
     }
 
+    /// Returns the server with the symptom, or else the Redis under test.
     pub(super) fn server(&self) -> &'a Server {
         match (self.member(), self.problem()) {
             (Some(member), _) => self.facts.server_of(member),
@@ -182,21 +224,23 @@ impl<'a> Context<'a> {
         }
     }
 
+    /// Returns the line of one of the server's settings.
     pub(super) fn setting(&self, name: &str) -> Option<Place> {
         Facts::setting(self.server(), name)
     }
 
+    /// Returns the line of a field of the server's container or pod.
     pub(super) fn field(&self, field: &str) -> Option<Place> {
         self.facts.field(self.server(), field)
     }
 
-    /// The line that makes the server a replica.
+    /// Returns the line that makes the server a replica.
     pub(super) fn replicaof(&self) -> Option<Place> {
         self.setting("replicaof")
             .or_else(|| self.facts.mention(self.server(), &["replicaof", "slaveof"]))
     }
 
-    /// The member's logs, oldest first.
+    /// Returns the member's logs, oldest first.
     pub(super) fn logs(&self) -> impl DoubleEndedIterator<Item = &'a Log> {
         let member = self.member();
         self.observation.logs.iter().filter(move |log| {
@@ -204,22 +248,24 @@ impl<'a> Context<'a> {
         })
     }
 
-    /// The log of the process that the event hit.
+    /// Returns the log of the process that the event hit.
     pub(super) fn old_log(&self) -> Option<&'a Log> {
         self.logs().rfind(|log| log.before_event)
     }
 
-    /// The log of the process that replaced the shard's master.
+    /// Returns the log of the process that replaced the shard's master.
     pub(super) fn new_log(&self) -> Option<&'a Log> {
-        let (pod, container) = (&self.shard()?.read_back.as_ref()?.pod, &self.server().id.name);
-        let successor = self
+        let pod = self.read_back_pod()?;
+        let container = &self.server().id.name;
+        let successor_logs = self
             .observation
             .logs
             .iter()
             .filter(|log| log.pod == *pod && log.container == *container);
-        self.logs().chain(successor).find(|log| !log.before_event)
+        self.logs().chain(successor_logs).find(|log| !log.before_event)
     }
 
+    /// Returns the details of the crash, if the symptom is one.
     pub(super) fn crash(&self) -> Option<&'a Crash> {
         let problem = self.problem_of(&[ProblemKind::Crash])?;
         self.observation
@@ -229,67 +275,73 @@ impl<'a> Context<'a> {
             .min_by_key(|crash| crash.container != problem.container)
     }
 
-    /// The error with this code, if the symptom is that writes get it.
+    /// Returns the error that writes get, if the symptom is that they fail with this error code.
     pub(super) fn refusal(&self, code: &str) -> Option<&'a str> {
         let problem = self.problem_of(&[ProblemKind::RefusesWrites, ProblemKind::ClientsFail])?;
-        let reply = self.member().and_then(|member| member.redis()?.refuses.as_deref());
-        let last = self
-            .failed_writes()
-            .next_back()
-            .filter(|_| matches!(self.symptom.kind, SymptomKind::NotRecovered(_)));
-        [Some(problem.text.as_str()), reply.or(last)]
-            .into_iter()
-            .flatten()
-            .find_map(|text| text.get(text.find(code)?..))
+        if let Some(error) = error_with_code(&problem.text, code) {
+            return Some(error);
+        }
+
+        let mut reply = self.member().and_then(|member| member.redis()?.refuses.as_deref());
+        if reply.is_none() && self.is_not_recovered() {
+            reply = self.write_errors().next_back();
+        }
+        error_with_code(reply?, code)
     }
 
-    fn failed_writes(&self) -> impl DoubleEndedIterator<Item = &'a str> {
-        self.observation.shards.iter().flat_map(|shard| &shard.writes).filter_map(|writes| {
-            match &writes.outcome {
-                WriteOutcome::Failed(error) => Some(error.as_str()),
-                _ => None,
-            }
+    /// Returns the errors that the writing clients got.
+    fn write_errors(&self) -> impl DoubleEndedIterator<Item = &'a str> {
+        let all_writes = self.observation.shards.iter().flat_map(|shard| &shard.writes);
+        all_writes.filter_map(|writes| match &writes.outcome {
+            WriteOutcome::Failed(error) => Some(error.as_str()),
+            _ => None,
         })
     }
 
-    /// A `CLUSTERDOWN` reply of any node.
+    /// Returns a `CLUSTERDOWN` reply of any node.
     pub(super) fn cluster_down(&self) -> Option<&'a str> {
         self.view()
             .redis()
             .filter_map(|(_, redis)| redis.refuses.as_deref())
-            .chain(self.failed_writes())
+            .chain(self.write_errors())
             .find(|error| error.contains("CLUSTERDOWN"))
     }
 
     /// Whether a Redis Cluster that was whole before the event did not form again.
     pub(super) fn is_cluster_broken(&self) -> bool {
-        self.observation.topology == Topology::Cluster
-            && matches!(self.symptom.kind, SymptomKind::NotRecovered(_))
-            && (self.is(&[
-                ProblemKind::ClusterSplit,
-                ProblemKind::NoMaster,
-                ProblemKind::ReplicaNotSynced,
-            ]) || self.refusal("CLUSTERDOWN").is_some())
+        if self.observation.topology != Topology::Cluster || !self.is_not_recovered() {
+            return false;
+        }
+        self.is(&[ProblemKind::ClusterSplit, ProblemKind::NoMaster, ProblemKind::ReplicaNotSynced])
+            || self.refusal("CLUSTERDOWN").is_some()
     }
 
-    /// The Sentinels that could vote.
+    /// Counts the Sentinels that could vote. Those that were isolated with the master could not.
     pub(super) fn voters(&self) -> u64 {
-        let isolation = self.fault().filter(|_| {
-            self.observation
-                .event
-                .is_some_and(|event| event.traits().master == Some(Master::Isolated))
-        });
-        self.view()
-            .sentinels()
-            .filter(|(member, _)| isolation.is_none_or(|fault| !fault.pods.contains(&member.pod)))
-            .count() as u64
+        let event = self.observation.event;
+        let isolates_master =
+            event.is_some_and(|event| event.traits().master == Some(Master::Isolated));
+        let isolated_pods: &[String] = match self.fault() {
+            Some(fault) if isolates_master => &fault.pods,
+            _ => &[],
+        };
+
+        let sentinels = self.view().sentinels();
+        sentinels.filter(|(member, _)| !isolated_pods.contains(&member.pod)).count() as u64
     }
 
-    /// What the Sentinel with the problem reports, or all Sentinels if the problem names none.
+    /// Returns the monitored masters as the Sentinel with the problem reports them. If the problem
+    /// names no Sentinel, returns the reports of all Sentinels.
     pub(super) fn monitors(&self) -> impl Iterator<Item = (&'a Member, &'a Monitor)> {
-        let own = self.member().filter(|member| member.is_sentinel);
+        let sentinel = self.member().filter(|member| member.is_sentinel);
         self.view()
             .monitors()
-            .filter(move |(member, _)| own.is_none_or(|own| own.pod == member.pod))
+            .filter(move |(member, _)| sentinel.is_none_or(|sentinel| sentinel.pod == member.pod))
     }
+}
+
+/// Returns the text from the error code on, or `None` if it does not have the code.
+fn error_with_code<'t>(text: &'t str, code: &str) -> Option<&'t str> {
+    let start = text.find(code)?;
+    text.get(start..)
 }

@@ -21,22 +21,23 @@ use crate::{
 /// How many lines of a log are reported.
 const LOG_LINES: usize = 6;
 
-/// What is known about a pod that does not start.
+/// A pod that does not start, with the evidence for its diagnosis.
 pub(crate) struct FailedPod<'a> {
     pub(crate) workload: &'a Object,
     pub(crate) roles: &'a Roles,
     pub(crate) applied: &'a Applied,
     pub(crate) obstacle: &'a Obstacle,
-    /// The [`end_of`] the log of the container that exits.
+    /// The log of the container that exits, as [`end_of`] shortens it.
     pub(crate) log: Vec<String>,
 }
 
+/// Why a container does not start.
 pub(crate) enum Diagnosis {
     /// The kubelet does not create the container.
     NotCreated { cause: Cause, place: Place },
-    /// Its program exits or cannot run.
+    /// The container's program exits or cannot run.
     Exits { cause: Cause, place: Place },
-    /// The stand-in for its image lacks something.
+    /// The stand-in for the container's image lacks something.
     StandIn { lack: Lack, place: Place },
     /// Our own init container of a Compose service needs a tool that the image lacks.
     NoTools { image: String, place: Place },
@@ -44,70 +45,84 @@ pub(crate) enum Diagnosis {
     Runtime(String),
 }
 
+/// The part of the deployment that does not start.
+struct FailedPart<'a> {
+    /// Its name in a message: `Redis`, `Sentinel`, a sidecar or a workload.
+    name: String,
+    /// `None` unless it is a Redis or a Sentinel.
+    server: Option<&'a Server>,
+}
+
 impl FailedPod<'_> {
     pub(crate) fn diagnose(&self) -> Diagnosis {
         let error = self.obstacle.words.trim_end_matches([':', ' ']);
-        let (subject, server) = self.subject();
+        let part = self.failed_part();
         let cause = Cause {
-            text: format!("{subject} does not start: {error}"),
+            text: format!("{} does not start: {error}", part.name),
             last_words: self.log.clone(),
             ..Cause::default()
         };
+
         let Some(container) = &self.obstacle.ending else {
-            let place = quoted(error).and_then(|name| place_of_text(self.workload, name));
-            return Diagnosis::NotCreated {
-                cause,
-                place: place.unwrap_or_else(|| self.workload.place.clone()),
-            };
+            let place = first_quoted(error)
+                .and_then(|name| place_of_value(self.workload, name))
+                .unwrap_or_else(|| self.workload.place.clone());
+            return Diagnosis::NotCreated { cause, place };
         };
-        // Docker makes any mount point.
+
+        // Docker can make any mount point, so a Compose file is not to blame for this.
         let lacks_mount_point =
             self.workload.is_of_compose() && error.contains("making the mount point");
         if lacks_mount_point || error.contains(": starting the container: ") {
             return Diagnosis::Runtime(cause.text);
         }
+
         let (image, place) = image_of(self.workload, container)
             .unwrap_or_else(|| (String::new(), self.workload.place.clone()));
-        if let Some(lack) = StandIn::applied(self.applied, &image)
-            .and_then(|stand_in| stand_in.lacks_to_start(error, &self.log))
+        if let Some(stand_in) = StandIn::applied(self.applied, &image)
+            && let Some(lack) = stand_in.lacks_to_start(error, &self.log)
         {
             return Diagnosis::StandIn { lack, place };
         }
-        if self.is_ours(container) && self.misses_a_program() {
+        if self.is_generated_init_container(container) && self.misses_a_program() {
             return Diagnosis::NoTools { image, place };
         }
-        let place = server
-            .and_then(|server| place_of_directive(&server.config, &self.log))
-            .unwrap_or(place);
-        Diagnosis::Exits { cause, place }
+
+        let refused_line =
+            part.server.and_then(|server| place_of_directive(&server.config, &self.log));
+        Diagnosis::Exits { cause, place: refused_line.unwrap_or(place) }
     }
 
-    /// Whether the files do not have this container: it prepares a volume of a Compose service.
-    fn is_ours(&self, container: &str) -> bool {
+    /// Whether this is the init container that we add to prepare a volume of a Compose service. The
+    /// user's files do not have it.
+    fn is_generated_init_container(&self, container: &str) -> bool {
         let pod = &self.workload.json["spec"]["template"];
         list(pod, "/spec/initContainers")
             .iter()
             .any(|init| init["name"] == container && prepares_volume(pod, init))
     }
 
-    /// Container runtimes and shells say it in the same words.
+    /// Whether a program was not found. Container runtimes and shells report that in the same
+    /// words.
     fn misses_a_program(&self) -> bool {
         self.log.iter().chain([&self.obstacle.words]).any(|line| line.contains("not found"))
     }
 
-    /// What does not start. An init container keeps the first server of its pod from starting.
-    fn subject(&self) -> (String, Option<&Server>) {
+    /// Returns the part that does not start. If an init container fails, that is the first server
+    /// of its pod.
+    fn failed_part(&self) -> FailedPart<'_> {
         let workload = self.workload.key();
         let container = self.obstacle.ending.as_deref().unwrap_or_default();
+
         let redis = self.roles.redis.iter().map(|redis| ("Redis", &redis.server));
         let sentinels = self.roles.sentinels.iter().map(|sentinel| ("Sentinel", &sentinel.server));
         let servers = redis.chain(sentinels).filter(|(_, server)| server.id.workload == workload);
         match servers.min_by_key(|(_, server)| server.id.name != container) {
-            None => (workload.to_string(), None),
+            None => FailedPart { name: workload.to_string(), server: None },
             Some(_) if is_sidecar(self.roles, self.workload, container) => {
-                (format!("a sidecar of {workload}"), None)
+                FailedPart { name: format!("a sidecar of {workload}"), server: None }
             }
-            Some((role, server)) => (role.to_owned(), Some(server)),
+            Some((role, server)) => FailedPart { name: role.to_owned(), server: Some(server) },
         }
     }
 }
@@ -117,13 +132,16 @@ pub(crate) fn is_sidecar(roles: &Roles, workload: &Object, name: &str) -> bool {
     let is_server = roles
         .servers()
         .any(|server| server.id.workload == workload.key() && server.id.name == name);
-    let mut containers =
-        Workload::of(workload).into_iter().flat_map(|workload| workload.containers());
-    !is_server && containers.any(|container| container.name() == name && !container.init)
+    if is_server {
+        return false;
+    }
+
+    let Some(workload) = Workload::of(workload) else { return false };
+    workload.containers().any(|container| container.name() == name && !container.init)
 }
 
-/// Why the kubelet's error says nothing about production: it names a key that an operator adds to a
-/// Secret of the files.
+/// Returns an assumption if the kubelet's error names a key that an operator adds to a Secret of
+/// the files. Such an error says nothing about production.
 pub(crate) fn key_of_an_operator(
     written: &ManifestSet,
     workload: &Object,
@@ -135,10 +153,10 @@ pub(crate) fn key_of_an_operator(
     if references.iter().any(|reference| reference.is_met(&index, &makers) == Some(false)) {
         return None;
     }
+
     for reference in references {
-        let Some((entry, secret)) = reference.entry.as_deref().zip(index.get(&reference.to)) else {
-            continue;
-        };
+        let Some(entry) = reference.entry.as_deref() else { continue };
+        let Some(secret) = index.get(&reference.to) else { continue };
         if !secret.has_entry(entry) && error.split([' ', '"']).any(|word| word == entry) {
             let text = format!(
                 "an operator adds the key {entry} to {}; pass the whole Secret with --with FILE",
@@ -150,57 +168,84 @@ pub(crate) fn key_of_an_operator(
     None
 }
 
-/// The lines that show why a program exited: from the error on, if Redis names one, or else the
-/// last ones.
+/// Returns the few lines of a log that show why a program exited, without time stamps. They begin
+/// at a known error, or else they are the last lines.
 pub(crate) fn end_of(log: &str) -> Vec<String> {
     let mut lines: Vec<&str> = log.lines().map(message).filter(|line| !line.is_empty()).collect();
+
     // A Go program, such as the exporter, prints its whole help after the wrong flag.
-    if let Some(help @ 1..) = lines.iter().rposition(|line| line.starts_with("Usage of ")) {
-        lines.truncate(help);
+    if let Some(help_start) = lines.iter().rposition(|line| line.starts_with("Usage of "))
+        && help_start > 0
+    {
+        lines.truncate(help_start);
     }
-    let error = lines.iter().rposition(|line| Logged::ConfigError.is_in(line));
-    let error = error.or_else(|| lines.iter().rposition(|line| Logged::UnknownSetting.is_in(line)));
-    let last = lines.len().saturating_sub(LOG_LINES);
+
+    let start = excerpt_start(&lines);
+    lines[start..].iter().take(LOG_LINES).map(|line| (*line).to_owned()).collect()
+}
+
+/// Returns the index of the first line to report.
+fn excerpt_start(lines: &[&str]) -> usize {
+    for error in [Logged::ConfigError, Logged::UnknownSetting] {
+        if let Some(index) = lines.iter().rposition(|line| error.is_in(line)) {
+            return index;
+        }
+    }
+
     // Node names a missing module above its stack trace.
-    let lacks_module = lines[last..].iter().any(|line| line.contains("MODULE_NOT_FOUND"));
-    let error = error
-        .or_else(|| lines.iter().rposition(|line| lacks_module && line.contains(": Cannot find ")));
-    lines[error.unwrap_or(last)..].iter().take(LOG_LINES).map(|line| (*line).to_owned()).collect()
+    let tail_start = lines.len().saturating_sub(LOG_LINES);
+    let lacks_module = lines[tail_start..].iter().any(|line| line.contains("MODULE_NOT_FOUND"));
+    if lacks_module
+        && let Some(index) = lines.iter().rposition(|line| line.contains(": Cannot find "))
+    {
+        return index;
+    }
+    tail_start
 }
 
-/// The location of the config line that Redis refuses: `>>> 'save 900 1 # often'`.
-fn place_of_directive(config: &Config, words: &[String]) -> Option<Place> {
-    let line = words.iter().find_map(|line| refused_lines(line).next())?.trim_end_matches('\'');
-    let mut parts = line.split_whitespace().map(|part| part.trim_matches('"'));
-    let name = parts.next()?.to_lowercase();
-    let values: Vec<_> = parts.collect();
+/// Returns the location of the config line that Redis refuses. Its log quotes the line like this:
+/// `>>> 'save 900 1 # often'`.
+fn place_of_directive(config: &Config, log: &[String]) -> Option<Place> {
+    let refused = first_refused_line(log)?.trim_end_matches('\'');
+    let mut words = refused.split_whitespace().map(|word| word.trim_matches('"'));
+    let name = words.next()?.to_lowercase();
+    let values: Vec<&str> = words.collect();
+
+    // Take the closest match, because a comment after the values may keep them from being equal.
     let settings = config.settings(&name);
-    // A comment behind the values may be a part of neither.
-    let alike = |setting: &&Setting| {
-        setting.values.iter().zip(&values).take_while(|(one, other)| one == *other).count()
-    };
-    settings.iter().rev().max_by_key(alike).map(|setting| setting.place.clone())
+    let closest = settings.iter().rev().max_by_key(|setting| common_values(setting, &values))?;
+    Some(closest.place.clone())
 }
 
-/// The image of that container as it is written, and its location.
+/// Counts how many of a setting's first values equal these.
+fn common_values(setting: &Setting, values: &[&str]) -> usize {
+    setting.values.iter().zip(values).take_while(|(written, logged)| written == *logged).count()
+}
+
+/// Returns the first config line that the log quotes as refused, with its closing quote.
+fn first_refused_line(log: &[String]) -> Option<&str> {
+    log.iter().find_map(|line| refused_lines(line).next())
+}
+
+/// Returns the image of the named container as it is written, and the container's location.
 pub(crate) fn image_of(object: &Object, name: &str) -> Option<(String, Place)> {
     let container =
         Workload::of(object)?.containers().find(|container| container.name() == name)?;
     Some((text(container.json, "/image").to_owned(), object.place_of(&container.pointer)))
 }
 
-/// Where the manifests name it.
-fn place_of_text(object: &Object, text: &str) -> Option<Place> {
+/// Returns the location of a field of the object that has this value.
+fn place_of_value(object: &Object, value: &str) -> Option<Place> {
     object
         .places
         .keys()
-        .find(|pointer| object.str_at(pointer) == Some(text))
+        .find(|pointer| object.str_at(pointer) == Some(value))
         .map(|pointer| object.place_of(pointer))
 }
 
-/// The first text in double quotes.
-fn quoted(words: &str) -> Option<&str> {
-    let (_, rest) = words.split_once('"')?;
+/// Returns the first text in double quotes.
+fn first_quoted(error: &str) -> Option<&str> {
+    let (_, rest) = error.split_once('"')?;
     rest.split_once('"').map(|(name, _)| name)
 }
 
@@ -211,15 +256,14 @@ pub(crate) fn refuses_a_line_of(set: &ManifestSet, cause: &Cause) -> bool {
     if cause.last_words.iter().any(|line| Logged::UnresolvedMaster.is_in(line)) {
         return false;
     }
-    let Some(refused) = cause.last_words.iter().find_map(|line| refused_lines(line).next()) else {
-        return false;
-    };
+    let Some(refused) = first_refused_line(&cause.last_words) else { return false };
+    let Some(refused) = refused.strip_suffix('\'') else { return false };
+
     let mut texts = Vec::new();
-    set.objects.iter().for_each(|object| every_text(&object.json, &mut texts));
-    texts
-        .iter()
-        .flat_map(|text| text.lines())
-        .any(|line| Some(line.trim()) == refused.strip_suffix('\''))
+    for object in &set.objects {
+        every_text(&object.json, &mut texts);
+    }
+    texts.iter().flat_map(|text| text.lines()).any(|line| line.trim() == refused)
 }
 
 #[cfg(test)]

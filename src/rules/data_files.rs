@@ -1,4 +1,7 @@
 //! Decides what a command of a script does to the files in which Redis keeps its data.
+//!
+//! Rules use this to find a start script or a hook that removes or moves those files. A command
+//! that is not understood has an unknown effect, and is never taken to be harmless.
 
 use crate::{
     base::{glob::Glob, products},
@@ -18,8 +21,9 @@ const HARMLESS: &str = ": [ [[ awk base64 basename bc break case cat cd chgrp ch
                         printenv printf ps pwd read readlink readonly realpath return seq set \
                         sha1sum sha256sum shift shopt sleep stat sync sysctl tail test touch tr \
                         true type ulimit umask uname uniq unset wait wc which whoami";
-/// What makes `redis-cli` leave the data as it is.
-const QUESTIONS: &[&str] = &[
+
+/// Arguments with which `redis-cli` leaves the data as it is.
+const HARMLESS_CLI_ARGUMENTS: &[&str] = &[
     "ping",
     "info",
     "role",
@@ -33,6 +37,7 @@ const QUESTIONS: &[&str] = &[
     "--version",
 ];
 
+/// The effect of a command on the data files. The mildest comes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
     None,
@@ -42,14 +47,15 @@ pub(super) enum Effect {
     Removes,
 }
 
-/// Data files by the paths that they have in one container.
+/// The data files of a Redis, as one container of its pod sees them.
 pub(super) struct DataFiles {
     paths: Vec<PathBuf>,
     working_directory: PathBuf,
     has_official_entry_point: bool,
 }
 
-/// The append-only files of Redis 6 and of later versions.
+/// Returns the names of the append-only files, both of Redis 6 and of later versions. They are
+/// relative to the data directory.
 pub(super) fn append_only(server: &Server) -> Vec<String> {
     let file = server.config.value("appendfilename").unwrap_or("appendonly.aof");
     let folder = server.config.value("appenddirname").unwrap_or("appendonlydir");
@@ -59,8 +65,8 @@ pub(super) fn append_only(server: &Server) -> Vec<String> {
 }
 
 impl DataFiles {
-    /// These files in a directory of the server; `None` if the container of the script does not
-    /// mount them.
+    /// Locates the named files of a directory of the server in the script's container. `None` if
+    /// that container does not mount them.
     pub(super) fn named(
         facts: &Facts<'_>,
         server: &Server,
@@ -68,22 +74,27 @@ impl DataFiles {
         names: &[String],
         script: &Script,
     ) -> Option<Self> {
-        let own = facts.container(server)?;
-        let container = &script.container(own.workload)?;
+        let server_container = facts.container(server)?;
+        let container = &script.container(server_container.workload)?;
         let paths: Vec<PathBuf> = names
             .iter()
-            .filter_map(|name| own.path_in(container, &format!("{directory}/{name}")))
+            .filter_map(|name| server_container.path_in(container, &format!("{directory}/{name}")))
             .collect();
-        let of_image = if container.image().is_official() { "/data" } else { "/" };
-        let working_directory = container.json["workingDir"].as_str().unwrap_or(of_image).into();
-        (!paths.is_empty()).then_some(Self {
+        if paths.is_empty() {
+            return None;
+        }
+
+        let is_official_image = container.image().is_official();
+        let image_directory = if is_official_image { "/data" } else { "/" };
+        let working_directory = container.json["workingDir"].as_str().unwrap_or(image_directory);
+        Some(Self {
             paths,
-            working_directory,
-            has_official_entry_point: container.image().is_official(),
+            working_directory: working_directory.into(),
+            has_official_entry_point: is_official_image,
         })
     }
 
-    /// All data files of the Redis under test.
+    /// Locates all data files of the Redis under test in the script's container.
     pub(super) fn all(facts: &Facts<'_>, script: &Script) -> Option<Self> {
         let server = &facts.redis.server;
         let mut names = append_only(server);
@@ -91,53 +102,56 @@ impl DataFiles {
         Self::named(facts, server, &facts.redis.data.dir, &names, script)
     }
 
+    /// Returns the worst effect of the command's program and of the redirection of its output.
     pub(super) fn effect_of(&self, command: &Command) -> Effect {
+        let by_program = self.program_effect(command);
+        let by_redirection = self.on_paths(command, command.output.as_slice(), Effect::Unknown);
+        by_program.max(by_redirection)
+    }
+
+    fn program_effect(&self, command: &Command) -> Effect {
+        // The commands of the script or function that it calls are listed too.
+        if command.is_followed {
+            return Effect::None;
+        }
+
         let operands: Vec<String> =
             command.arguments().iter().filter(|word| !word.starts_with('-')).cloned().collect();
-        let of_program = match command.program() {
-            _ if command.is_followed => Effect::None,
+        match command.program() {
             "rm" | "unlink" => self.on_paths(command, &operands, Effect::Removes),
             // The repair that turns on the append-only file converts the snapshot in this way.
             "mv" if operands == ["temp.rdb", "appendonly.aof"] => Effect::None,
-            "mv" | "cp" | "ln" | "install" => self.of_copy(command, &operands),
-            "trap" => self.of_trap(operands.first().map_or("", String::as_str)),
+            "mv" | "cp" | "ln" | "install" => self.copy_effect(command, &operands),
+            "trap" => self.trap_effect(operands.first().map_or("", String::as_str)),
             "command" if command.has_argument("-v") => Effect::None,
-            "docker-entrypoint.sh"
-                if self.has_official_entry_point
-                    && command.arguments().first().is_none_or(|first| is_for_server(first)) =>
-            {
-                Effect::None
+            "docker-entrypoint.sh" if self.entry_point_starts_server(command) => Effect::None,
+            "sed" if may_edit_in_place(command) => {
+                let edited_file = operands.last().cloned();
+                self.on_paths(command, edited_file.as_slice(), Effect::Unknown)
             }
-            "sed"
-                if !command
-                    .arguments()
-                    .iter()
-                    .any(|word| word.starts_with('-') && word.contains('i')) =>
-            {
-                Effect::None
-            }
-            "sed" => self.on_paths(command, operands.last().cloned().as_slice(), Effect::Unknown),
+            "sed" => Effect::None,
             "tee" | "truncate" | "openssl" | "sort" => {
                 self.on_paths(command, &operands, Effect::Unknown)
             }
-            "find" => self.of_find(command),
+            "find" => self.find_effect(command),
             "xargs" if operands.first().is_some_and(|program| is_harmless(program)) => Effect::None,
-            _ if command.is_redis_cli()
-                && QUESTIONS.iter().any(|word| command.has_argument(word)) =>
-            {
-                Effect::None
-            }
-            program if is_harmless(program) => Effect::None,
+            program if is_harmless_cli_call(command) || is_harmless(program) => Effect::None,
             _ => Effect::Unknown,
-        };
-        of_program.max(self.on_paths(command, command.output.as_slice(), Effect::Unknown))
+        }
     }
 
-    fn of_trap(&self, action: &str) -> Effect {
+    /// Whether this call of `docker-entrypoint.sh` runs the official script, and starts the server.
+    fn entry_point_starts_server(&self, command: &Command) -> bool {
+        self.has_official_entry_point
+            && command.arguments().first().is_none_or(|first| is_for_server(first))
+    }
+
+    fn trap_effect(&self, action: &str) -> Effect {
         // One word names a function, whose commands are listed.
         if !action.contains([' ', '/']) {
             return Effect::None;
         }
+
         let commands = commands_of(&["sh", "-c", action].map(serde_json::Value::from));
         let is_harmless = commands
             .iter()
@@ -145,14 +159,18 @@ impl DataFiles {
         if is_harmless { Effect::None } else { Effect::Unknown }
     }
 
-    fn of_copy(&self, command: &Command, operands: &[String]) -> Effect {
+    /// Returns the effect of `mv`, `cp`, `ln` or `install`.
+    fn copy_effect(&self, command: &Command, operands: &[String]) -> Effect {
         let Some((target, sources)) = operands.split_last() else { return Effect::None };
+
+        // The target may be a folder or a file.
         let mut written: Vec<String> = sources
             .iter()
             .filter_map(|path| path.rsplit('/').next())
             .map(|name| format!("{target}/{name}"))
             .collect();
         written.push(target.clone());
+
         let on_sources = if command.program() == "mv" {
             self.on_paths(command, sources, Effect::Moves)
         } else {
@@ -161,29 +179,33 @@ impl DataFiles {
         on_sources.max(self.on_paths(command, &written, Effect::Unknown))
     }
 
-    /// `find FOLDER`, which is understood with `-name`, `-type f`, `-mindepth 1` and `-delete`.
-    fn of_find(&self, command: &Command) -> Effect {
+    /// Returns the effect of `find FOLDER …`. Only `-name`, `-type f`, `-mindepth 1` and `-delete`
+    /// are understood.
+    fn find_effect(&self, command: &Command) -> Effect {
         let words: Vec<&str> = command.arguments().iter().map(String::as_str).collect();
         let runs_program =
             words.windows(2).any(|pair| pair[0].starts_with("-exec") && !is_harmless(pair[1]));
         if !runs_program && !command.has_argument("-delete") {
             return Effect::None;
         }
+
+        let folder = words[0];
         let mut effect = Effect::Removes;
-        for test in words[1..].chunks(2) {
-            match test {
-                ["-name", pattern] if !pattern.contains('$') && !self.has_name(pattern) => {
-                    effect = Effect::None;
+        for option in words[1..].chunks(2) {
+            match option {
+                ["-name", pattern] if pattern.contains('$') => {
+                    return self.on_path(command, folder, Effect::Unknown);
                 }
-                ["-name", pattern] if !pattern.contains('$') => {}
+                ["-name", pattern] if self.has_name_matching(pattern) => {}
+                ["-name", _] => effect = Effect::None,
                 ["-type", "f"] | ["-mindepth", "1"] | ["-delete"] => {}
-                _ => return self.on_path(command, words[0], Effect::Unknown),
+                _ => return self.on_path(command, folder, Effect::Unknown),
             }
         }
-        self.on_path(command, words[0], effect)
+        self.on_path(command, folder, effect)
     }
 
-    fn has_name(&self, pattern: &str) -> bool {
+    fn has_name_matching(&self, pattern: &str) -> bool {
         let glob = Glob::shell(pattern);
         self.paths
             .iter()
@@ -191,57 +213,70 @@ impl DataFiles {
             .any(|name| glob.matches(name))
     }
 
+    /// Returns the worst result of [`Self::on_path`] for these words.
     fn on_paths(&self, command: &Command, words: &[String], effect: Effect) -> Effect {
         words
             .iter()
-            .flat_map(|word| alternatives(word))
+            .flat_map(|word| expand_braces(word))
             .map(|word| self.on_path(command, &word, effect))
             .max()
             .unwrap_or(Effect::None)
     }
 
-    /// `effect` if the word stands for a data file.
+    /// Returns `effect` if the word is a path or a pattern for a data file. If that depends on a
+    /// variable, the effect is at most unknown.
     fn on_path(&self, command: &Command, word: &str, effect: Effect) -> Effect {
         if word.is_empty() {
             return Effect::None;
         }
-        let written = Path::new(command.directory.as_deref().unwrap_or_default()).join(word);
+
+        let directory = command.directory.as_deref().unwrap_or_default();
+        let written = Path::new(directory).join(word);
         let path = normal(&self.working_directory.join(&written)).display().to_string();
-        if let Some((known, _)) = path.split_once(['$', '{']) {
+
+        if let Some((known_prefix, _)) = path.split_once(['$', '{']) {
             let may_be_anywhere =
                 word.starts_with('$') || written.to_string_lossy().starts_with('$');
             let may_match = may_be_anywhere
-                || self.paths.iter().any(|file| file.to_string_lossy().starts_with(known));
+                || self.paths.iter().any(|file| file.to_string_lossy().starts_with(known_prefix));
             return if may_match { effect.min(Effect::Unknown) } else { Effect::None };
         }
-        let takes_folders = effect == Effect::Moves || is_recursive(command);
-        let mut candidates = self
-            .paths
-            .iter()
-            .flat_map(|file| file.ancestors().take(if takes_folders { usize::MAX } else { 1 }));
+
         let glob = Glob::shell(&path);
-        if candidates.any(|candidate| glob.matches(&candidate.to_string_lossy())) {
-            effect
+        let is_match = |candidate: &Path| glob.matches(&candidate.to_string_lossy());
+        let affects_folders = effect == Effect::Moves || is_recursive(command);
+        let hits_data_file = if affects_folders {
+            self.paths.iter().flat_map(|file| file.ancestors()).any(is_match)
         } else {
-            Effect::None
-        }
+            self.paths.iter().map(PathBuf::as_path).any(is_match)
+        };
+        if hits_data_file { effect } else { Effect::None }
     }
 }
 
 fn is_harmless(program: &str) -> bool {
     HARMLESS.split(' ').any(|known| known == program)
-        || ["-server", "-sentinel"].iter().any(|end| products::is_redis_with(program, end))
+        || ["-server", "-sentinel"].iter().any(|suffix| products::is_redis_with(program, suffix))
+}
+
+fn is_harmless_cli_call(command: &Command) -> bool {
+    command.is_redis_cli() && HARMLESS_CLI_ARGUMENTS.iter().any(|word| command.has_argument(word))
+}
+
+/// Whether `sed` has an option that may be `-i`.
+fn may_edit_in_place(command: &Command) -> bool {
+    command.arguments().iter().any(|word| word.starts_with('-') && word.contains('i'))
 }
 
 fn is_recursive(command: &Command) -> bool {
-    let mut letters = command
+    let mut short_options = command
         .arguments()
         .iter()
         .filter(|word| !word.starts_with("--"))
         .filter_map(|word| word.strip_prefix('-'));
     command.program() == "find"
         || command.has_argument("--recursive")
-        || letters.any(|flags| flags.contains(['r', 'R', 'a']))
+        || short_options.any(|letters| letters.contains(['r', 'R', 'a']))
 }
 
 /// Whether the official entry point starts the server if this is its first argument.
@@ -251,8 +286,8 @@ fn is_for_server(argument: &str) -> bool {
         || products::is_redis_with(argument, "-server")
 }
 
-/// `a/{b,c}` stands for `a/b` and `a/c`.
-fn alternatives(word: &str) -> Vec<String> {
+/// Expands the first braces as a shell does: `a/{b,c}` stands for `a/b` and `a/c`.
+fn expand_braces(word: &str) -> Vec<String> {
     if let Some((before, rest)) = word.split_once('{')
         && let Some((list, after)) = rest.split_once('}')
         && list.contains(',')

@@ -1,4 +1,6 @@
-//! A finding that has no severity yet. Every finding of a rule is made here.
+//! Turns a rule's explanation into a finding. Every finding of a rule is made here.
+//!
+//! In between it is a draft, which can still be merged with another or change its impact.
 
 use crate::{
     manifest::Source,
@@ -11,6 +13,12 @@ use crate::{
     verdicts::finding::{ASSUMES, Basis, Finding, Fix},
 };
 
+/// The first words that get a capital letter. Any other may be the name of a pod or a setting,
+/// which keeps its case.
+const CAPITALIZED_WORDS: [&str; 9] =
+    ["the ", "a ", "no ", "two ", "clients ", "nothing ", "drains ", "after ", "user "];
+
+/// A finding that has no severity yet.
 pub(super) struct Draft {
     /// [`Self::finish`] overwrites its severity.
     pub(super) finding: Finding,
@@ -21,25 +29,17 @@ pub(super) struct Draft {
 
 impl Draft {
     pub(super) fn new(rule: &Rule, explanation: Explanation) -> Self {
-        let quote = explanation.quote.map(|quote| format!(" (\"{quote}\")")).unwrap_or_default();
-        let mut text = format!("{}{quote}", explanation.why.trim_end_matches('.'));
-        text.extend((!text.ends_with('?')).then_some('.'));
-        // Names of pods and settings keep their case.
-        if ["the ", "a ", "no ", "two ", "clients ", "nothing ", "drains ", "after ", "user "]
-            .iter()
-            .any(|word| text.starts_with(word))
-        {
-            text[..1].make_ascii_uppercase();
-        }
+        let text = sentence(&explanation.why, explanation.quote.as_deref());
         let advice = explanation.fix.unwrap_or_else(|| rule.fix.to_owned());
         let fix =
             Fix { kind: explanation.fix_kind, ..Fix::advice(advice, !explanation.endangers_data) };
+
         let finding = Finding {
             title: Some(rule.title.to_owned()),
             basis: if explanation.predicted { Basis::Predicted } else { Basis::Observed },
             events: explanation.event.into_iter().collect(),
             evidence: explanation.evidence,
-            fix: Some(fix).filter(|fix| !fix.text.is_empty()),
+            fix: if fix.text.is_empty() { None } else { Some(fix) },
             ..Finding::warning(rule.id, explanation.subject, text, explanation.place)
         };
         Self {
@@ -50,6 +50,7 @@ impl Draft {
         }
     }
 
+    /// Whether this rule made the draft.
     pub(super) fn is(&self, rule: &Rule) -> bool {
         self.finding.id == rule.id
     }
@@ -60,12 +61,10 @@ impl Draft {
         push_new(&mut self.sources, source);
     }
 
-    /// Adds it, or merges it into the one with its id and subject. Returns its index.
+    /// Appends the draft to the list, or merges it into the draft with the same id and subject.
+    /// Returns its index in the list.
     pub(super) fn add_to(self, drafts: &mut Vec<Self>) -> usize {
-        let is_same = |known: &Self| {
-            known.finding.id == self.finding.id && known.finding.subject == self.finding.subject
-        };
-        let Some(index) = drafts.iter().position(is_same) else {
+        let Some(index) = drafts.iter().position(|draft| draft.has_same_cause(&self)) else {
             drafts.push(self);
             return drafts.len() - 1;
         };
@@ -73,48 +72,74 @@ impl Draft {
         index
     }
 
+    fn has_same_cause(&self, other: &Self) -> bool {
+        self.finding.id == other.finding.id && self.finding.subject == other.finding.subject
+    }
+
+    /// Keeps the more severe of the two drafts, and adds the location and evidence of the other.
     fn merge(&mut self, mut other: Self) {
-        // An impact stays with its own facts.
+        // The drafts are swapped whole, so that an impact stays with its own facts.
         let rank = |draft: &Self| (severity(draft.impact, &draft.sources), draft.impact);
         if rank(&other) > rank(self) {
             std::mem::swap(self, &mut other);
         }
-        let (known, new) = (&mut self.finding, other.finding);
-        if let Some(place) = new.place.filter(|place| known.place.as_ref() != Some(place)) {
+
+        let kept = &mut self.finding;
+        let merged = other.finding;
+        if let Some(place) = &merged.place
+            && kept.place.as_ref() != Some(place)
+        {
             let also = format!(" Also at line {} of {}: ", place.line, place.file.display());
-            if !known.text.contains(&also) {
-                known.text.extend([also, new.text]);
+            if !kept.text.contains(&also) {
+                kept.text.push_str(&also);
+                kept.text.push_str(&merged.text);
             }
         }
-        new.evidence.into_iter().for_each(|line| push_new(&mut known.evidence, line));
+        for line in merged.evidence {
+            push_new(&mut kept.evidence, line);
+        }
     }
 
-    /// The finding, which names each fact that is not certain.
+    /// Returns the finding with its severity. Its text names each fact that is not certain.
     pub(super) fn finish(self) -> Finding {
         let mut finding = Finding {
             severity: severity(self.impact, &self.sources),
             is_hint: self.impact == Impact::Hint,
+            is_failure: self.impact == Impact::Failure,
             ..self.finding
         };
-        finding.is_failure = self.impact == Impact::Failure;
-        let mut assumptions = Vec::new();
+
+        let mut guesses = Vec::new();
         for source in self.sources {
             match source {
                 Source::Observed | Source::Written => {}
-                Source::Inferred(assumption) => push_new(&mut assumptions, assumption),
+                Source::Inferred(guess) => push_new(&mut guesses, guess),
                 Source::Assumed { record, remedy } => {
-                    let (first, rest) =
+                    let (first_letter, rest) =
                         record.text.split_at_checked(1).unwrap_or(("", &record.text));
-                    finding.text.extend([" ", &first.to_uppercase(), rest, "."]);
+                    finding.text.extend([" ", &first_letter.to_uppercase(), rest, "."]);
                     finding.assumed.push(*record);
                     finding.fix = Some(Fix::advice(remedy, true));
                 }
             }
         }
-        finding.text.extend(
-            (!assumptions.is_empty())
-                .then(|| format!("{ASSUMES}{}.", assumptions.join(", and that "))),
-        );
+
+        if !guesses.is_empty() {
+            finding.text += &format!("{ASSUMES}{}.", guesses.join(", and that "));
+        }
         finding
     }
+}
+
+/// Joins a cause and the line that it quotes into a sentence.
+fn sentence(why: &str, quote: Option<&str>) -> String {
+    let quote = quote.map(|quote| format!(" (\"{quote}\")")).unwrap_or_default();
+    let mut text = format!("{}{quote}", why.trim_end_matches('.'));
+    if !text.ends_with('?') {
+        text.push('.');
+    }
+    if CAPITALIZED_WORDS.iter().any(|word| text.starts_with(word)) {
+        text[..1].make_ascii_uppercase();
+    }
+    text
 }

@@ -1,4 +1,5 @@
-//! What a rule says about one deployment, and the sources of its facts.
+//! The value that a rule returns when it applies: the cause, the line to edit, the fix, and how
+//! each fact is known. A rule builds it with the methods here, and it then becomes a finding.
 
 use crate::{
     manifest::{Object, Place, Source, roles::Server},
@@ -7,8 +8,10 @@ use crate::{
     verdicts::{finding::FixKind, survival::Cause},
 };
 
+/// A rule's account of one cause in one deployment.
 #[derive(Debug, Default)]
 pub(super) struct Explanation {
+    /// The object that is blamed: `StatefulSet shop/redis`.
     pub(super) subject: String,
     /// The cause, without a full stop.
     pub(super) why: String,
@@ -19,13 +22,16 @@ pub(super) struct Explanation {
     /// Replaces the rule's usual fix.
     pub(super) fix: Option<String>,
     pub(super) fix_kind: Option<FixKind>,
+    /// Whether applying the fix puts existing data at risk.
     pub(super) endangers_data: bool,
+    /// Whether the cause is predicted rather than observed in a run.
     pub(super) predicted: bool,
     pub(super) impact: Impact,
+    /// How each fact is known. The weakest source limits the severity.
     pub(super) sources: Vec<Source>,
-    /// The event that it depends on.
+    /// The event that the cause depends on.
     pub(super) event: Option<Event>,
-    /// The entry of the report's `causes`, if it is not `why` and `place`.
+    /// The entry for the report's `causes`. `None` means that `why` and `place` are used.
     pub(super) released: Option<Cause>,
 }
 
@@ -50,6 +56,7 @@ impl Explanation {
         Self { subject: object.key().to_string(), ..self.at(object.place_of(pointer)) }
     }
 
+    /// Quotes the message of a log line or reply, and adds the whole line to the evidence.
     pub(super) fn quote<'l>(mut self, line: impl Into<Option<&'l str>>) -> Self {
         if let Some(line) = line.into() {
             self.quote = Some(logs::message(line).to_owned());
@@ -58,11 +65,13 @@ impl Explanation {
         self
     }
 
+    /// Adds the state of each Redis and Sentinel to the evidence.
     pub(super) fn roles(mut self, view: &View) -> Self {
         self.evidence.extend(view.members.iter().map(ToString::to_string));
         self
     }
 
+    /// Replaces the rule's usual fix.
     pub(super) fn fix(self, text: impl Into<String>) -> Self {
         Self { fix: Some(text.into()), ..self }
     }
@@ -71,6 +80,7 @@ impl Explanation {
         Self { fix_kind: Some(kind), ..self }
     }
 
+    /// Marks the fix as unsafe for existing data.
     pub(super) fn endangers_data(self) -> Self {
         Self { endangers_data: true, ..self }
     }
@@ -83,7 +93,8 @@ impl Explanation {
         Self { predicted, ..self }
     }
 
-    /// The manifests do not do what they set out to do, according to a fact from this source.
+    /// Marks the cause as a failure: the manifests do not do what they set out to do. `source`
+    /// says how that is known.
     pub(super) fn fails(self, source: Source) -> Self {
         Self { impact: Impact::Failure, ..self.rests_on(source) }
     }
@@ -94,16 +105,18 @@ impl Explanation {
         self
     }
 
-    /// Makes it a hint if nothing shows that it matters for this Redis.
+    /// Lowers the impact to a hint if `is_hint`, that is, if nothing shows that the cause matters
+    /// for this Redis.
     pub(super) fn hint_if(self, is_hint: bool) -> Self {
         if is_hint { Self { impact: Impact::Hint, ..self } } else { self }
     }
 
-    /// Names the event that would show it.
+    /// Names the event that would show the cause.
     pub(super) fn of_event(self, event: Event) -> Self {
         Self { event: Some(event), ..self }
     }
 
+    /// Returns the entry for the report's `causes`.
     pub(super) fn cause(&self) -> Cause {
         self.released.clone().unwrap_or_else(|| Cause {
             text: self.why.clone(),

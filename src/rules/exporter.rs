@@ -1,40 +1,51 @@
-//! Predicts that an exporter exits on its password file, which must be a JSON map.
+//! Predicts that the Prometheus exporter for Redis exits because its password file holds a bare
+//! password. The file must be a JSON map of addresses to passwords.
 
 use crate::{
     manifest::{Container, Source, Workload, compose::STAND_IN_PASSWORD, roles::ContainerId},
     rules::{Facts, explanation::Explanation},
 };
 
-/// Early versions ignore the file, or read a bare password from it. This one is known to need the
-/// map.
+/// The first major and minor version that is known to need the map. Early versions ignore the file,
+/// or read a bare password from it.
 const JSON_SINCE: [u32; 2] = [1, 20];
 
+/// Explains the first exporter of the Redis under test that has a bare password in its file.
 pub(super) fn bare_password_file(facts: &Facts<'_>) -> Option<Explanation> {
-    let own = &facts.redis.server.id.workload;
-    let has_no_redis = |id: &ContainerId| {
-        facts.roles.redis.iter().all(|redis| redis.server.id.workload != id.workload)
-    };
-    let near = facts
+    facts
         .roles
         .exporters
         .iter()
-        .map(|exporter| &exporter.id)
-        .filter(|id| id.workload.namespace == own.namespace);
-    near.filter(|id| id.workload == *own || has_no_redis(id)).find_map(|id| explain(facts, id))
+        .filter(|exporter| may_export_tested_redis(facts, &exporter.id))
+        .find_map(|exporter| explain(facts, &exporter.id))
+}
+
+/// Whether an exporter runs in the pods of the Redis under test, or in a workload without Redis in
+/// the same namespace.
+fn may_export_tested_redis(facts: &Facts<'_>, id: &ContainerId) -> bool {
+    let tested = &facts.redis.server.id.workload;
+    if id.workload.namespace != tested.namespace {
+        return false;
+    }
+    id.workload == *tested
+        || facts.roles.redis.iter().all(|redis| redis.server.id.workload != id.workload)
 }
 
 fn explain(facts: &Facts<'_>, id: &ContainerId) -> Option<Explanation> {
-    let object = facts.set.get(&id.workload).filter(|_| needs_json(id))?;
+    if !needs_json(id) {
+        return None;
+    }
+
+    let object = facts.set.get(&id.workload)?;
     let container =
         Workload::of(object)?.containers().find(|container| container.pointer == id.pointer)?;
     let path = password_file(facts, &container)?;
     let file = facts.set.mounted_files(&container).into_iter().find(|file| file.path == path)?;
 
     let content = file.content.trim();
-    let may_become_json = content.is_empty()
-        || content == STAND_IN_PASSWORD
-        || content.contains(['{', '$', '<', '[']);
-    if may_become_json {
+    let is_placeholder = content.is_empty() || content == STAND_IN_PASSWORD;
+    let may_be_json_or_template = content.contains(['{', '$', '<', '[']);
+    if is_placeholder || may_be_json_or_template {
         return None;
     }
 
@@ -51,6 +62,7 @@ fn explain(facts: &Facts<'_>, id: &ContainerId) -> Option<Explanation> {
     Some(if keeps_redis_unready { explanation.fails(Source::Written) } else { explanation })
 }
 
+/// Whether the image is known to need the map. A tag without a version counts as recent.
 fn needs_json(id: &ContainerId) -> bool {
     let tag = id.image.tag.as_deref().unwrap_or_default();
     let version: Vec<u32> = tag
@@ -62,29 +74,33 @@ fn needs_json(id: &ContainerId) -> bool {
         && (version.is_empty() || version[..] >= JSON_SINCE[..])
 }
 
-/// The file that the exporter reads. It reads none if it has a password, which a script or
-/// `envFrom` may give it.
+/// Returns the path of the password file that the exporter reads. It reads none if it has a
+/// password, which a script or `envFrom` may give it.
 fn password_file(facts: &Facts<'_>, container: &Container<'_>) -> Option<String> {
     let environment = facts.set.environment(container);
     let variable = |name: &str| environment.iter().find(|variable| variable.name == name);
-    let words: Vec<&str> = container
+    let arguments: Vec<&str> = container
         .items("args")
-        .filter_map(|(_, word)| word.as_str())
-        .flat_map(|word| word.splitn(2, '='))
+        .filter_map(|(_, argument)| argument.as_str())
+        .flat_map(|argument| argument.splitn(2, '='))
         .collect();
-    let flag =
-        |name: &str| words.iter().skip_while(|word| word.trim_start_matches('-') != name).nth(1);
 
     let has_hidden_settings =
         ["command", "envFrom"].iter().any(|field| container.items(field).next().is_some());
-    if has_hidden_settings
-        || variable("REDIS_PASSWORD").is_some()
-        || flag("redis.password").is_some()
-    {
+    let has_password =
+        variable("REDIS_PASSWORD").is_some() || flag_value(&arguments, "redis.password").is_some();
+    if has_hidden_settings || has_password {
         return None;
     }
-    match flag("redis.password-file") {
-        Some(path) => Some((*path).to_owned()),
+
+    match flag_value(&arguments, "redis.password-file") {
+        Some(path) => Some(path.to_owned()),
         None => variable("REDIS_PASSWORD_FILE")?.value.clone(),
     }
+}
+
+/// Returns the argument after the flag with this name.
+fn flag_value<'a>(arguments: &[&'a str], name: &str) -> Option<&'a str> {
+    let index = arguments.iter().position(|argument| argument.trim_start_matches('-') == name)?;
+    arguments.get(index + 1).copied()
 }

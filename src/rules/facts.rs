@@ -1,4 +1,5 @@
-//! What the manifests say, and on which line.
+//! Looks up objects, settings and scripts in the manifests for the rules, and the line on which
+//! each stands. A *server* is a Redis or Sentinel container as the manifests describe it.
 
 use crate::{
     manifest::{
@@ -17,14 +18,19 @@ use crate::{
 };
 use std::sync::{Arc, OnceLock};
 
+/// The fields of a container that hold a command line.
+const COMMAND_FIELDS: [&str; 4] =
+    ["command", "args", "lifecycle/postStart/exec/command", "lifecycle/preStop/exec/command"];
+
 /// The manifests of one run.
 pub(crate) struct Facts<'a> {
     pub(crate) set: &'a Index<'a>,
     pub(crate) roles: &'a Roles,
     /// The Redis under test.
     pub(crate) redis: &'a roles::Redis,
+    /// How applications use the Redis under test.
     pub(crate) usage: &'a Usage,
-    /// The scripts of the Redis under test, which many rules ask for.
+    /// The scripts of the Redis under test. They are cached because many rules ask for them.
     own_scripts: OnceLock<Arc<[Script]>>,
 }
 
@@ -38,27 +44,29 @@ impl<'a> Facts<'a> {
         Self { set, roles, redis, usage, own_scripts: OnceLock::new() }
     }
 
-    /// The server in this container, else the first of the workload, else the Redis under test.
+    /// Returns the server in this container. Falls back to the first server of the workload, and
+    /// then to the Redis under test.
     pub(super) fn server(&self, workload: &str, container: &str) -> &'a Server {
         let servers =
             self.roles.servers().filter(|server| server.id.workload.to_string() == workload);
         servers.min_by_key(|server| server.id.name != container).unwrap_or(&self.redis.server)
     }
 
+    /// Returns the server in the manifests for a running Redis or Sentinel.
     pub(super) fn server_of(&self, member: &Member) -> &'a Server {
         self.server(&member.workload, &member.container)
     }
 
-    /// Each shard with the server of its master.
+    /// Returns each shard with the server that was its master before the event.
     pub(super) fn masters<'o>(&self, observation: &'o Observation) -> Vec<(&'o Shard, &'a Server)> {
-        let master = |shard: &Shard| {
-            observation.before.view.redis().find(|(member, _)| member.pod == shard.pod)
-        };
-        observation
-            .shards
-            .iter()
-            .filter_map(|shard| Some((shard, self.server_of(master(shard)?.0))))
-            .collect()
+        let view = &observation.before.view;
+        let mut masters = Vec::new();
+        for shard in &observation.shards {
+            if let Some((master, _)) = view.redis().find(|(member, _)| member.pod == shard.pod) {
+                masters.push((shard, self.server_of(master)));
+            }
+        }
+        masters
     }
 
     pub(super) fn workload(&self, server: &Server) -> Option<Workload<'a>> {
@@ -73,30 +81,35 @@ impl<'a> Facts<'a> {
         self.set.get(&server.id.workload).is_some_and(Object::is_of_compose)
     }
 
-    /// Puts a finding about a Compose service into the words of Compose.
+    /// Rewrites a finding in the terms of Compose, if the Redis under test is a Compose service.
     pub(super) fn reword(&self, finding: &mut Finding) {
-        let texts = [&mut finding.text]
-            .into_iter()
-            .chain(&mut finding.title)
-            .chain(finding.fix.as_mut().map(|fix| &mut fix.text));
-        if self.is_compose(&self.redis.server) {
-            let names = Names::of(self.set.all);
-            texts.for_each(|text| *text = in_compose_words(&names.restore(text)));
+        if !self.is_compose(&self.redis.server) {
+            return;
+        }
+
+        let names = Names::of(self.set.all);
+        let translate = |text: &str| in_compose_words(&names.restore(text));
+        finding.text = translate(&finding.text);
+        if let Some(title) = &mut finding.title {
+            *title = translate(title);
+        }
+        if let Some(fix) = &mut finding.fix {
+            fix.text = translate(&fix.text);
         }
     }
 
-    /// A Service by its name, preferably in the namespace under test.
+    /// Finds a Service by its name, preferably in the namespace under test.
     pub(super) fn service(&self, name: &str) -> Option<&'a Object> {
         let named = self.set.all.of_kind("Service").filter(|service| service.name() == name);
         named.min_by_key(|service| service.namespace() != self.redis.server.id.workload.namespace)
     }
 
-    /// The line of a field of the workload, or of the nearest field above it.
+    /// Returns the line of a field of the workload, or of the nearest field above it.
     pub(super) fn workload_field(&self, server: &Server, pointer: &str) -> Option<Place> {
         Some(self.set.get(&server.id.workload)?.place_of(pointer))
     }
 
-    /// The line of a field that the container, or else its pod, sets.
+    /// Returns the line of a field that the container, or else its pod, sets.
     pub(super) fn field(&self, server: &Server, field: &str) -> Option<Place> {
         let workload = self.workload(server)?;
         let pointers =
@@ -107,42 +120,46 @@ impl<'a> Facts<'a> {
             .map(|pointer| workload.object.place_of(pointer))
     }
 
-    /// The line of the setting in force.
+    /// Returns the line of the setting in force, or `None` if the config does not have it.
     pub(super) fn setting(server: &Server, name: &str) -> Option<Place> {
         server.config.setting(name).map(|setting| setting.place.clone())
     }
 
-    /// The same, or else the line of a script that mentions it.
+    /// Returns the line of the setting in force, or else that of a script that mentions it.
     pub(super) fn setting_or_mention(&self, server: &Server, name: &str) -> Option<Place> {
         Self::setting(server, name).or_else(|| self.mention(server, &[&format!("{name} ")]))
     }
 
-    /// The line `sentinel NAME …` in force.
+    /// Returns the `sentinel NAME …` setting in force.
     pub(super) fn sentinel_setting<'s>(server: &'s Server, name: &str) -> Option<&'s Setting> {
         server.config.sentinel_option(name)
     }
 
+    /// Returns the line of `sentinel monitor`, in the config or else in a script.
     pub(super) fn monitor_line(&self, server: &Server) -> Option<Place> {
         Self::sentinel_setting(server, "monitor")
             .map(|setting| setting.place.clone())
             .or_else(|| self.mention(server, &["sentinel monitor"]))
     }
 
-    /// What the init containers of a server run, and then its own container.
+    /// Returns the scripts of a server's init containers, and then that of its own container.
     pub(super) fn scripts(&self, server: &Server) -> Arc<[Script]> {
-        let read = || {
-            Arc::<[Script]>::from(
-                self.container(server).map(|own| Script::up_to(self.set, &own)).unwrap_or_default(),
-            )
-        };
         if server.id == self.redis.server.id {
-            Arc::clone(self.own_scripts.get_or_init(read))
+            Arc::clone(self.own_scripts.get_or_init(|| self.parse_scripts(server)))
         } else {
-            read()
+            self.parse_scripts(server)
         }
     }
 
-    /// Whether such a command runs, or may run, when the pod of a server starts.
+    fn parse_scripts(&self, server: &Server) -> Arc<[Script]> {
+        let scripts = match self.container(server) {
+            Some(container) => Script::up_to(self.set, &container),
+            None => Vec::new(),
+        };
+        Arc::from(scripts)
+    }
+
+    /// Whether a matching command runs, or may run, when the pod of a server starts.
     pub(super) fn may_run(&self, server: &Server, is_wanted: impl Fn(&Command) -> bool) -> bool {
         self.scripts(server).iter().flat_map(Script::at_start).any(is_wanted)
     }
@@ -155,8 +172,8 @@ impl<'a> Facts<'a> {
             .any(|script| settings.iter().any(|setting| !script.lines_with(setting).is_empty()))
     }
 
-    /// The first line of [`Self::lines`] with one of these lower-case texts. It only chooses the
-    /// line to show, and decides nothing.
+    /// Returns the first of [`Self::lines`] that has one of these lower-case texts. Use it only to
+    /// choose the line to show, never to decide whether a rule applies.
     pub(super) fn mention(&self, server: &Server, texts: &[&str]) -> Option<Place> {
         self.lines(server)
             .into_iter()
@@ -164,53 +181,56 @@ impl<'a> Facts<'a> {
             .map(|(_, place)| place)
     }
 
-    /// The commands, hooks and mounted files of the server and of its init containers, without
-    /// comments. They may hold secrets. They are the text that a repair edits. A rule decides from
-    /// [`Self::scripts`].
+    /// Returns the lines of the commands, hooks and mounted files of the server and of its init
+    /// containers, without comments. They may hold secrets.
+    ///
+    /// This is the text that a repair edits. A rule decides from [`Self::scripts`] instead.
     pub(crate) fn lines(&self, server: &Server) -> Vec<(String, Place)> {
-        let containers =
-            self.workload(server).into_iter().flat_map(|workload| workload.containers());
+        let Some(workload) = self.workload(server) else { return Vec::new() };
+
         let mut lines = Vec::new();
-        for container in
-            containers.filter(|container| container.init || container.pointer == server.id.pointer)
-        {
-            let object = container.workload.object;
-            let mut blocks = Vec::new();
-            for field in [
-                "command",
-                "args",
-                "lifecycle/postStart/exec/command",
-                "lifecycle/preStop/exec/command",
-            ] {
-                let mut words = Vec::new();
-                for (pointer, word) in container.items(field) {
-                    let (word, place) =
-                        (word.as_str().unwrap_or_default(), object.place_of(&pointer));
-                    if word.contains('\n') {
-                        blocks.push((word.to_owned(), place));
-                    } else {
-                        words.push(word);
-                        lines.push((word.to_owned(), place));
-                    }
-                }
-                lines.push((
-                    words.join(" "),
-                    object.place_of(&format!("{}/{field}", container.pointer)),
-                ));
-            }
-            blocks.extend(
-                self.set
-                    .mounted_files(&container)
-                    .into_iter()
-                    .map(|file| (file.content, file.place)),
-            );
-            for (text, above) in blocks {
-                lines.extend(text.lines().zip(above.line + 1..).map(|(text, line)| {
-                    (text.trim().to_owned(), Place { line, column: 0, ..above.clone() })
-                }));
+        for container in workload.containers() {
+            if container.init || container.pointer == server.id.pointer {
+                lines.extend(container_lines(self.set, &container));
             }
         }
         lines.retain(|(line, _)| !line.starts_with('#'));
         lines
     }
+}
+
+/// Returns the lines of one container. Each command line comes word by word, and then joined. The
+/// lines of inline scripts and of mounted files follow.
+fn container_lines(set: &Index<'_>, container: &Container<'_>) -> Vec<(String, Place)> {
+    let object = container.workload.object;
+    let mut lines = Vec::new();
+    let mut multiline_texts = Vec::new();
+
+    for field in COMMAND_FIELDS {
+        let mut words = Vec::new();
+        for (pointer, item) in container.items(field) {
+            let word = item.as_str().unwrap_or_default();
+            let place = object.place_of(&pointer);
+            if word.contains('\n') {
+                multiline_texts.push((word.to_owned(), place));
+            } else {
+                words.push(word);
+                lines.push((word.to_owned(), place));
+            }
+        }
+        let field_place = object.place_of(&format!("{}/{field}", container.pointer));
+        lines.push((words.join(" "), field_place));
+    }
+
+    for file in set.mounted_files(container) {
+        multiline_texts.push((file.content, file.place));
+    }
+
+    // The location of a multi-line text is the line above its first one.
+    for (text, above) in multiline_texts {
+        for (content, line) in text.lines().zip(above.line + 1..) {
+            lines.push((content.trim().to_owned(), Place { line, column: 0, ..above.clone() }));
+        }
+    }
+    lines
 }

@@ -2,33 +2,42 @@
 
 use crate::survival::{observation::Log, wordings::Logged};
 
-/// Splits `1:M 25 Dec 2026 12:42:48.123 * Ready` into day, time and message.
-fn split(line: &str) -> Option<(&str, &str, &str)> {
-    match line.splitn(7, ' ').collect::<Vec<_>>()[..] {
-        [process, day, _, _, time, "." | "-" | "*" | "#", message] if process.contains(':') => {
-            Some((day, time, message))
-        }
-        _ => None,
+/// A line in the log format of Redis: `1:M 25 Dec 2026 12:42:48.123 * Ready`.
+struct StampedLine<'l> {
+    /// The day of the month.
+    day: &'l str,
+    time: &'l str,
+    message: &'l str,
+}
+
+impl<'l> StampedLine<'l> {
+    /// Returns `None` if the line has another format.
+    fn parse(line: &'l str) -> Option<Self> {
+        let parts: Vec<&str> = line.splitn(7, ' ').collect();
+        let [process, day, _month, _year, time, level, message] = parts[..] else { return None };
+        let is_from_redis = process.contains(':') && matches!(level, "." | "-" | "*" | "#");
+        is_from_redis.then_some(Self { day, time, message })
     }
 }
 
-/// The line without its time stamp.
+/// Returns the line without its time stamp.
 pub(super) fn message(line: &str) -> &str {
-    split(line).map_or(line, |(_, _, message)| message).trim()
+    StampedLine::parse(line).map_or(line, |stamped| stamped.message).trim()
 }
 
 /// Whether the time stamps show that `first` was not written after `second`.
 pub(super) fn in_order(first: &str, second: &str) -> bool {
-    split(first)
-        .zip(split(second))
-        .is_some_and(|(first, second)| first.0 == second.0 && first.1 <= second.1)
+    match (StampedLine::parse(first), StampedLine::parse(second)) {
+        (Some(first), Some(second)) => first.day == second.day && first.time <= second.time,
+        _ => false,
+    }
 }
 
 pub(super) fn has_any(line: &str, texts: &[&str]) -> bool {
     texts.iter().any(|text| line.contains(text))
 }
 
-/// The line that reports a complete snapshot at shutdown.
+/// Returns the line that reports a complete snapshot at shutdown.
 pub(super) fn final_save(log: &Log) -> Option<&str> {
     log.lines
         .iter()
@@ -37,20 +46,43 @@ pub(super) fn final_save(log: &Log) -> Option<&str> {
         .find(|line| Logged::Saved.is_in(line))
 }
 
-/// Two logs of which the second Redis became ready while the first accepted connections.
-pub(crate) fn overlap<'l>(logs: impl Iterator<Item = &'l Log>) -> Option<[&'l Log; 2]> {
-    let serving = |log: &'l Log| {
+/// The time in which one Redis process accepted connections, between two lines of its log.
+struct ServingPeriod<'l> {
+    log: &'l Log,
+    ready_line: &'l str,
+    end_line: &'l str,
+}
+
+impl<'l> ServingPeriod<'l> {
+    /// Returns `None` if the Redis never became ready.
+    fn from_log(log: &'l Log) -> Option<Self> {
+        let ready_line = log.find(Logged::Ready)?;
+
         // A Redis that was killed ran at least until its last line.
-        let last = log.lines.iter().map(String::as_str).rfind(|line| split(line).is_some());
-        Some((log, log.find(Logged::Ready)?, log.find(Logged::ShutdownBegins).or(last)?))
-    };
-    let spans: Vec<_> = logs.filter_map(serving).collect();
-    spans.iter().find_map(|(old, from, until)| {
-        let (new, ..) = spans.iter().find(|(new, ready, _)| {
-            new.pod != old.pod && in_order(from, ready) && in_order(ready, until)
-        })?;
-        Some([*old, *new])
-    })
+        let last_line =
+            log.lines.iter().map(String::as_str).rfind(|line| StampedLine::parse(line).is_some());
+        let end_line = log.find(Logged::ShutdownBegins).or(last_line)?;
+        Some(Self { log, ready_line, end_line })
+    }
+
+    /// Whether a line of any log was written in this period.
+    fn includes(&self, line: &str) -> bool {
+        in_order(self.ready_line, line) && in_order(line, self.end_line)
+    }
+}
+
+/// Finds two pods whose Redis served at the same time. Returns the log of the old Redis, and that
+/// of the new one, which became ready while the old one accepted connections.
+pub(crate) fn overlap<'l>(logs: impl Iterator<Item = &'l Log>) -> Option<[&'l Log; 2]> {
+    let periods: Vec<_> = logs.filter_map(ServingPeriod::from_log).collect();
+    for old in &periods {
+        for new in &periods {
+            if new.log.pod != old.log.pod && old.includes(new.ready_line) {
+                return Some([old.log, new.log]);
+            }
+        }
+    }
+    None
 }
 
 #[cfg(test)]

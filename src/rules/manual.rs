@@ -1,17 +1,18 @@
-//! What `explain` and `docs/reference/rules.md` say about each rule.
+//! Writes the documentation of each rule, for the `explain` command and `docs/reference/rules.md`.
 
 use crate::rules::Rule;
 
-/// All ids, sorted.
+/// Returns the ids of all rules, sorted.
 pub(crate) fn ids() -> Vec<&'static str> {
     let mut ids: Vec<&str> = Rule::all().map(|rule| rule.id).collect();
     ids.sort_unstable();
     ids
 }
 
-/// A rule's reason, example and fix, as Markdown.
+/// Returns a rule's reason, example and fix as Markdown, or `None` if no rule has this id.
 pub(crate) fn explain(id: &str) -> Option<String> {
     let rule = Rule::with_id(id)?;
+
     let mut text = format!("## {id}\n\n{}\n", rule.explanation);
     if let Some([example, near_miss]) = rule.example {
         text += &format!(
@@ -22,6 +23,8 @@ pub(crate) fn explain(id: &str) -> Option<String> {
     if !rule.fix.is_empty() {
         text += &format!("\n**Fix:** {}\n", rule.fix);
     }
-    text.extend(rule.repair.map(|_| "\n`fix` tries a change for it.\n"));
+    if rule.repair.is_some() {
+        text += "\n`fix` tries a change for it.\n";
+    }
     Some(text)
 }

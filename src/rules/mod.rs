@@ -1,4 +1,9 @@
 //! Rules that find the cause of each symptom in an observation, with the line to edit and the fix.
+//!
+//! An observation is the record of one run, and a symptom is something that went wrong in it, such
+//! as lost writes. A rule that applies returns an [`Explanation`]. That becomes a [`Draft`], which
+//! is weighed by what the Redis is used for and then reported as a [`Finding`]. Many rules can also
+//! predict their cause from the manifests alone.
 
 mod category;
 mod causes;
@@ -38,12 +43,7 @@ use crate::{
         severity::Impact,
         signs::{Account, Sign},
     },
-    survival::{
-        Event,
-        events::Replacement,
-        observation::Observation,
-        result::{Symptom, SymptomKind},
-    },
+    survival::{Event, events::Replacement, observation::Observation, result::Symptom},
     verdicts::{finding::Finding, rule_ids, survival::Cause},
 };
 pub(crate) use category::Category;
@@ -61,45 +61,48 @@ pub(crate) use start_script::ADVICE as START_SCRIPT_ADVICE;
 pub(crate) use uses::{fold_losses, priority, tolerates_loss};
 pub(crate) use workers::of_worker;
 
-/// One cause.
+/// A known cause of failures, with the functions that detect and repair it.
 struct Rule {
     /// Stable across releases.
     id: &'static str,
-    /// The headline of its findings. It is true of each of them, whether observed or predicted.
+    /// The headline of the rule's findings. It must fit both observed and predicted ones.
     title: &'static str,
     category: Category,
+    /// The description of the cause in the manual.
     explanation: &'static str,
     /// The usual fix. An [`Explanation`] may have a more exact one.
     fix: &'static str,
-    /// Risks that the manifests alone show.
+    /// Returns the risks that the manifests alone show.
     predict: fn(&Facts<'_>) -> Vec<Explanation>,
     /// Explains a symptom, if the observation has the evidence.
     confirm: fn(&Context<'_>) -> Option<Explanation>,
-    /// Warnings that an observation shows without a symptom.
+    /// Returns the warnings that an observation shows without a symptom.
     inspect: fn(&Facts<'_>, &Observation) -> Vec<Explanation>,
     /// Explains a failed hook, a kill, a restart or a warning event that neither the fault nor a
     /// symptom explains.
     explain_sign: fn(&Facts<'_>, &Sign<'_>) -> Option<Explanation>,
-    /// A risk that only `check` reports. `verify` learns by running whether it is real.
+    /// Returns a risk that only the `check` command reports. `verify` learns by running whether
+    /// the risk is real.
     check: fn(&Facts<'_>) -> Option<Explanation>,
-    /// The same for something that the manifests declare at one end only.
+    /// Like `check`, for something that the manifests declare at one end only.
     explain_end: fn(&Facts<'_>, &LooseEnd<'_>) -> Option<Explanation>,
-    /// The part of `check` that timing or the scheduler decides, with its event. A run of that
-    /// event cannot refute it.
+    /// Returns the part of `check` that timing or the scheduler decides, with its event. A run of
+    /// that event cannot refute this risk.
     race: fn(&Facts<'_>) -> Option<Explanation>,
     /// The events at which only a run can show that Redis keeps its data, if this cause is
     /// predicted.
     doubts: &'static [Event],
-    /// Changes of a healthy set under which `predict` or `check` fires, and under which it nearly
-    /// does. See `checks/tests/mod.rs`.
+    /// Two changes to healthy manifests: one that makes `predict` or `check` fire, and one that
+    /// nearly does. See `checks/tests/mod.rs`.
     example: Option<[&'static str; 2]>,
     /// The edits that `fix` tries. Advice takes its cautions and its Helm values from them.
     repair: Option<Repair>,
-    /// Edits that follow its advice where `fix` knows none. They are only tried in memory, so they
+    /// Edits that follow the advice where `fix` knows none. They are only tried in memory, so they
     /// may invent a value.
     sketch: Option<Repair>,
 }
 
+/// Returns the edits that remove the cause of a finding, or `None` if it knows none.
 type Repair = fn(&Facts<'_>, &Finding) -> Option<Vec<Edit>>;
 
 impl Rule {
@@ -137,7 +140,7 @@ impl Rule {
     }
 }
 
-/// What the rules make of one observation.
+/// The result of applying all rules to one observation.
 #[derive(Debug, Default)]
 pub(crate) struct Diagnosis {
     pub(crate) findings: Vec<Finding>,
@@ -154,7 +157,7 @@ impl Diagnosis {
         let mut drafts = Vec::new();
         add_risks(facts, observation, &mut drafts);
         drafts.retain(|draft| self.findings.iter().all(|known| known.id != draft.finding.id));
-        self.findings.extend(weigh(facts, drafts, Vec::new()));
+        self.findings.extend(weigh_and_finish(facts, drafts, Vec::new()));
     }
 }
 
@@ -168,30 +171,47 @@ pub(crate) fn diagnose(
     explain_signs(facts, observation, symptoms, &mut drafts);
     add_risks(facts, observation, &mut drafts);
     let findings = conclude(facts, drafts, Some(observation));
-    let mut reported = findings
+
+    let race = findings
         .iter()
         .filter(|finding| !finding.is_hint)
-        .filter_map(|finding| Rule::with_id(&finding.id));
-    let race = reported.find(|rule| can_lose_by_race(rule, facts, observation)).map(|rule| rule.id);
+        .filter_map(|finding| Rule::with_id(&finding.id))
+        .find(|rule| can_lose_by_race(rule, facts, observation))
+        .map(|rule| rule.id);
     Diagnosis { findings, causes, race }
 }
 
-/// An upgrade replaces the pods as a rollout does, and can lose data in the same way.
-fn race_of(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Option<Explanation> {
-    let mut race = (rule.race)(facts).filter(|race| race.impact != Impact::Hint)?;
-    let is_of_rollout =
+/// Returns the race that a rule predicts, unless it is only a hint.
+fn predict_race(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Option<Explanation> {
+    let mut race = (rule.race)(facts)?;
+    if race.impact == Impact::Hint {
+        return None;
+    }
+
+    // An upgrade replaces the pods as a rollout does, and can lose data in the same way.
+    let happens_at_rollout =
         race.event.is_some_and(|event| event.traits().replacement == Some(Replacement::ByStrategy));
-    if is_of_rollout && observation.is_upgrade() && rule.category == Category::DataRisk {
+    if happens_at_rollout && observation.is_upgrade() && rule.category == Category::DataRisk {
         race.event = observation.event;
     }
     Some(race)
 }
 
+/// Whether the rule predicts a race that can lose writes at the observed event.
 fn can_lose_by_race(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> bool {
     rule.category == Category::DataRisk
-        && race_of(rule, facts, observation).is_some_and(|race| race.event == observation.event)
+        && predict_race(rule, facts, observation)
+            .is_some_and(|race| race.event == observation.event)
 }
 
+/// A symptom that already has a draft.
+struct ExplainedSymptom<'a> {
+    context: &'a Context<'a>,
+    draft_index: usize,
+}
+
+/// Gives each symptom a draft. A symptom that only follows from another one joins that one's draft.
+/// Also returns the causes of lost writes and of servers that are down.
 fn explain_symptoms(
     facts: &Facts<'_>,
     observation: &Observation,
@@ -200,153 +220,209 @@ fn explain_symptoms(
     let mut contexts: Vec<_> =
         symptoms.iter().map(|symptom| Context { facts, observation, symptom }).collect();
     contexts.sort_by_key(consequences::order);
-    let (mut drafts, mut causes) = (Vec::<Draft>::new(), Vec::new());
-    let mut explained: Vec<(&Context<'_>, usize)> = Vec::new();
+
+    let mut drafts: Vec<Draft> = Vec::new();
+    let mut causes = Vec::new();
+    let mut explained = Vec::new();
     for context in &contexts {
-        let confirmed =
-            causes::RULES.iter().find_map(|rule| Some((rule, (rule.confirm)(context)?)));
-        let rule = confirmed.as_ref().map(|(rule, _)| *rule);
-        // A known cause is never folded into an unknown one.
-        let mut roots = explained
-            .iter()
-            .filter(|(_, index)| confirmed.is_none() || !is_unexplained(&drafts[*index].finding));
-        let index = if let Some((_, index)) =
-            roots.find(|(root, _)| consequences::follows(context, root, rule))
-        {
-            if matches!(context.symptom.kind, SymptomKind::Lost { .. }) {
-                let Finding { text, place, .. } = &drafts[*index].finding;
-                push_new(
-                    &mut causes,
-                    Cause { text: text.trim_end_matches('.').to_owned(), place: place.clone() },
-                );
+        let confirmed = first_confirmation(context);
+        let confirming_rule = confirmed.as_ref().map(|(rule, _)| *rule);
+
+        let draft_index = match find_root_draft(context, confirming_rule, &explained, &drafts) {
+            Some(root_index) => {
+                if context.lost_earlier_writes() {
+                    push_new(&mut causes, cause_from_finding(&drafts[root_index].finding));
+                }
+                root_index
             }
-            *index
-        } else {
-            let (rule, explanation) =
-                confirmed.unwrap_or_else(|| (&Rule::UNKNOWN, unknown(context)));
-            if context.is_down() || matches!(context.symptom.kind, SymptomKind::Lost { .. }) {
-                push_new(&mut causes, explanation.cause());
+            None => {
+                let (rule, explanation) =
+                    confirmed.unwrap_or_else(|| (&Rule::UNKNOWN, explain_unknown_cause(context)));
+                if context.is_down() || context.lost_earlier_writes() {
+                    push_new(&mut causes, explanation.cause());
+                }
+                draft_for_symptom(context, rule, explanation).add_to(&mut drafts)
             }
-            let why = format!("{}{}", context.headline(), explanation.why);
-            let explanation = Explanation { why, event: observation.event, ..explanation }
-                .rests_on(stand_ins::source(context));
-            let mut draft = Draft::new(rule, explanation);
-            draft.finding.text.extend(rollback(context));
-            draft.add_to(&mut drafts)
         };
-        drafts[index].raise(uses::impact(context), Source::Observed);
-        push_new(&mut drafts[index].finding.evidence, context.symptom.text.clone());
-        explained.push((context, index));
+
+        let draft = &mut drafts[draft_index];
+        draft.raise(uses::impact(context), Source::Observed);
+        push_new(&mut draft.finding.evidence, context.symptom.text.clone());
+        explained.push(ExplainedSymptom { context, draft_index });
     }
     (drafts, causes)
 }
 
+/// Returns the first rule that confirms its cause for the symptom, and that rule's explanation.
+fn first_confirmation(context: &Context<'_>) -> Option<(&'static Rule, Explanation)> {
+    for rule in causes::RULES {
+        if let Some(explanation) = (rule.confirm)(context) {
+            return Some((rule, explanation));
+        }
+    }
+    None
+}
+
+/// Returns the index of the draft of an earlier symptom from which this symptom follows.
+fn find_root_draft(
+    context: &Context<'_>,
+    confirming_rule: Option<&Rule>,
+    explained: &[ExplainedSymptom<'_>],
+    drafts: &[Draft],
+) -> Option<usize> {
+    for root in explained {
+        // A known cause is never folded into an unknown one.
+        if confirming_rule.is_some() && is_unexplained(&drafts[root.draft_index].finding) {
+            continue;
+        }
+        if consequences::follows(context, root.context, confirming_rule) {
+            return Some(root.draft_index);
+        }
+    }
+    None
+}
+
+fn cause_from_finding(finding: &Finding) -> Cause {
+    Cause { text: finding.text.trim_end_matches('.').to_owned(), place: finding.place.clone() }
+}
+
+/// Makes a draft that says what happened, why, and whether a rollback helps.
+fn draft_for_symptom(context: &Context<'_>, rule: &Rule, explanation: Explanation) -> Draft {
+    let why = format!("{}{}", context.headline(), explanation.why);
+    let explanation = Explanation { why, event: context.observation.event, ..explanation }
+        .rests_on(stand_ins::source(context));
+
+    let mut draft = Draft::new(rule, explanation);
+    if let Some(note) = rollback_note(context) {
+        draft.finding.text.push_str(&note);
+    }
+    draft
+}
+
+/// Adds a draft for each sign that neither the fault nor a symptom accounts for.
 fn explain_signs(
     facts: &Facts<'_>,
     observation: &Observation,
     symptoms: &[Symptom],
     drafts: &mut Vec<Draft>,
 ) {
-    for sign in
-        signs::all(observation).iter().filter(|sign| sign.account(symptoms) == Account::Open)
-    {
-        let explained =
-            causes::RULES.iter().find_map(|rule| Some((rule, (rule.explain_sign)(facts, sign)?)));
-        let (rule, explanation) =
-            explained.unwrap_or_else(|| (&Rule::UNKNOWN, sign.explain(facts, sign.seen())));
-        Draft::new(rule, explanation).add_to(drafts);
-    }
-}
-
-/// What the tags of its images show about a Redis that could not be tested. `old` is the one that
-/// an upgrade replaces.
-pub(crate) fn of_tags(facts: &Facts<'_>, old: Option<&Redis>) -> Vec<Finding> {
-    let drafts = causes::of_tags(facts, old)
-        .map(|(rule, explanation)| Draft::new(rule, explanation.predicted()));
-    weigh(facts, drafts.collect(), Vec::new())
-}
-
-/// Adds what the manifests or the observation show without a symptom.
-fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draft>) {
-    let confirmed = drafts.len();
-    for rule in causes::RULES {
-        // An operator configures its servers while they run, so their manifests predict nothing.
-        let predictions = if observation.operator.is_some() {
-            Vec::new()
-        } else {
-            irrefutable(rule, facts, observation)
-        };
-        for risk in predictions
-            .into_iter()
-            .map(Explanation::predicted)
-            .chain((rule.inspect)(facts, observation))
-        {
-            let is_known = drafts[..confirmed]
-                .iter()
-                .any(|known| known.is(rule) && known.finding.subject == risk.subject);
-            // At an upgrade the settings that were read are those of the old manifests.
-            let is_due = match risk.event {
-                // An event that runs only on request is predicted where it has not run.
-                Some(event) if event.is_on_request() && observation.event == Some(event) => {
-                    observation.skipped.is_some()
-                }
-                Some(event) if !event.is_on_request() => observation.event == Some(event),
-                _ => !observation.is_upgrade() || rule.category == Category::OpenLogin,
-            };
-            if !is_known && is_due {
-                // It fails the event that shows it, and not this one. A missing login depends on no
-                // event.
-                let impact = if rule.category == Category::OpenLogin {
-                    risk.impact
-                } else {
-                    risk.impact.min(Impact::Risk)
-                };
-                Draft::new(rule, Explanation { impact, ..risk }).add_to(drafts);
-            }
+    for sign in signs::all(observation) {
+        if sign.account(symptoms) == Account::Open {
+            draft_for_sign(facts, &sign).add_to(drafts);
         }
     }
 }
 
-/// The predictions of a rule that stand although a run did not show them.
-fn irrefutable(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let mut predictions = (rule.predict)(facts);
-    if let Some(race) = race_of(rule, facts, observation) {
-        predictions.push(Explanation {
-            why: format!("{}. A run can miss this by chance", race.why),
-            ..race
-        });
+fn draft_for_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Draft {
+    for rule in causes::RULES {
+        if let Some(explanation) = (rule.explain_sign)(facts, sign) {
+            return Draft::new(rule, explanation);
+        }
     }
-    predictions
+    Draft::new(&Rule::UNKNOWN, sign.explain(facts, sign.seen()))
 }
 
-/// The last step of `check` and `verify`: weighs the drafts by the use of Redis, and adds those of
-/// its connections.
+/// Returns the findings that the image tags alone show, for a Redis that could not be tested. `old`
+/// is the Redis that an upgrade replaces.
+pub(crate) fn of_tags(facts: &Facts<'_>, old: Option<&Redis>) -> Vec<Finding> {
+    let drafts = causes::of_tags(facts, old)
+        .map(|(rule, explanation)| Draft::new(rule, explanation.predicted()));
+    weigh_and_finish(facts, drafts.collect(), Vec::new())
+}
+
+/// Adds the risks that the manifests or the observation show without a symptom.
+fn add_risks(facts: &Facts<'_>, observation: &Observation, drafts: &mut Vec<Draft>) {
+    let confirmed_count = drafts.len();
+    for rule in causes::RULES {
+        let mut risks = predictions(rule, facts, observation);
+        risks.extend((rule.inspect)(facts, observation));
+
+        for mut risk in risks {
+            let is_confirmed = drafts[..confirmed_count]
+                .iter()
+                .any(|draft| draft.is(rule) && draft.finding.subject == risk.subject);
+            if is_confirmed || !is_reported_with(rule, &risk, observation) {
+                continue;
+            }
+
+            // A risk fails the event that shows it, and not this one. A missing login depends on no
+            // event.
+            if rule.category != Category::OpenLogin {
+                risk.impact = risk.impact.min(Impact::Risk);
+            }
+            Draft::new(rule, risk).add_to(drafts);
+        }
+    }
+}
+
+/// Returns the predictions of a rule that stand although a run did not show them.
+fn predictions(rule: &Rule, facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+    // An operator configures its servers while they run, so their manifests predict nothing.
+    if observation.operator.is_some() {
+        return Vec::new();
+    }
+
+    let mut risks = (rule.predict)(facts);
+    if let Some(race) = predict_race(rule, facts, observation) {
+        let why = format!("{}. A run can miss this by chance", race.why);
+        risks.push(Explanation { why, ..race });
+    }
+    risks.into_iter().map(Explanation::predicted).collect()
+}
+
+/// Whether a risk belongs in the findings of this observation.
+fn is_reported_with(rule: &Rule, risk: &Explanation, observation: &Observation) -> bool {
+    match risk.event {
+        // An event that runs only on request is predicted where it has not run.
+        Some(event) if event.is_on_request() && observation.event == Some(event) => {
+            observation.skipped.is_some()
+        }
+        Some(event) if !event.is_on_request() => observation.event == Some(event),
+        // At an upgrade the settings that were read are those of the old manifests.
+        _ => !observation.is_upgrade() || rule.category == Category::OpenLogin,
+    }
+}
+
+/// The last step of `check` and `verify`: weighs the drafts by the use of Redis, and adds the
+/// findings about its connections.
 fn conclude(
     facts: &Facts<'_>,
     drafts: Vec<Draft>,
     observation: Option<&Observation>,
 ) -> Vec<Finding> {
     let mut finished = of_connections(facts, observation);
-    finished.extend(causes::policy_blocks_replication::undecided(facts).map(Draft::finish));
-    weigh(facts, drafts, finished)
+    if let Some(draft) = causes::policy_blocks_replication::undecided(facts) {
+        finished.push(draft.finish());
+    }
+    weigh_and_finish(facts, drafts, finished)
 }
 
-/// Whether it is about a connection of an application, or between the servers.
+/// Whether the finding is about a connection of an application, or between the servers.
 pub(crate) fn is_about_connection(finding: &Finding) -> bool {
     category(&finding.id) == Category::Client
         || finding.id == causes::policy_blocks_replication::RULE.id
 }
 
-fn weigh(facts: &Facts<'_>, mut drafts: Vec<Draft>, finished: Vec<Finding>) -> Vec<Finding> {
-    drafts.iter_mut().for_each(|draft| uses::weigh(facts, draft));
+/// Weighs the drafts by the use of Redis and turns them into findings. Appends the `finished`
+/// findings, which are not weighed, and prepares all for the report.
+fn weigh_and_finish(
+    facts: &Facts<'_>,
+    mut drafts: Vec<Draft>,
+    finished: Vec<Finding>,
+) -> Vec<Finding> {
+    for draft in &mut drafts {
+        uses::weigh(facts, draft);
+    }
     let mut findings: Vec<Finding> =
         drafts.into_iter().map(Draft::finish).chain(finished).collect();
+
+    let server = &facts.redis.server;
     for finding in &mut findings {
         finding.is_hint &= facts.usage.hides_findings;
-        if finding.place.is_some()
-            && finding.place.as_ref() == facts.redis.server.config.main_file()
-        {
-            finding.related.push(facts.redis.server.id.place.clone());
+        let points_at_config_file =
+            finding.place.is_some() && finding.place.as_ref() == server.config.main_file();
+        if points_at_config_file {
+            finding.related.push(server.id.place.clone());
         }
         repairs::add_cautions(facts, finding);
         facts.reword(finding);
@@ -354,17 +430,21 @@ fn weigh(facts: &Facts<'_>, mut drafts: Vec<Draft>, finished: Vec<Finding>) -> V
     findings
 }
 
-/// One finding for each connection that failed in the observation or, without one, that would fail.
+/// Returns a finding for each connection that failed in the observation. Without an observation,
+/// returns one for each connection that would fail.
 pub(crate) fn of_connections(facts: &Facts<'_>, observation: Option<&Observation>) -> Vec<Finding> {
-    let outdated =
-        observation.into_iter().flat_map(|observation| not_restarted::drafts(facts, observation));
-    connections::drafts(facts, observation).into_iter().chain(outdated).map(Draft::finish).collect()
+    let mut drafts = connections::drafts(facts, observation);
+    if let Some(observation) = observation {
+        drafts.extend(not_restarted::drafts(facts, observation));
+    }
+    drafts.into_iter().map(Draft::finish).collect()
 }
 
-/// Whether the old manifests get back what an upgrade lost.
-fn rollback(context: &Context<'_>) -> Option<String> {
+/// Returns a sentence that says whether a rollback recovers the data. `None` unless an upgrade lost
+/// writes or left a server down, and something is known about the rollback.
+fn rollback_note(context: &Context<'_>) -> Option<String> {
     let upgrade = context.observation.upgrade.as_ref()?;
-    if !context.is_down() && !matches!(context.symptom.kind, SymptomKind::Lost { .. }) {
+    if !context.is_down() && !context.lost_earlier_writes() {
         return None;
     }
     if let Some(deletion) = &upgrade.claim_deletion {
@@ -372,15 +452,12 @@ fn rollback(context: &Context<'_>) -> Option<String> {
     }
 
     let rollback = upgrade.rollback.as_ref()?;
-    let is_back = rollback.lost == 0 && rollback.failure.is_none();
-    Some(
-        if is_back {
-            " A rollback brings the data back."
-        } else {
-            " A rollback does not bring the data back."
-        }
-        .to_owned(),
-    )
+    let note = if rollback.lost == 0 && rollback.failure.is_none() {
+        " A rollback brings the data back."
+    } else {
+        " A rollback does not bring the data back."
+    };
+    Some(note.to_owned())
 }
 
 /// Whether no rule found the cause.
@@ -388,28 +465,30 @@ pub(crate) fn is_unexplained(finding: &Finding) -> bool {
     finding.id == Rule::UNKNOWN.id
 }
 
-/// Whether the API server refuses to update an object.
+/// Whether the finding says that the API server refuses to update an object.
 pub(crate) fn is_refused_update(finding: &Finding) -> bool {
     finding.id == causes::update_refused::RULE.id
 }
 
-/// Whether the finding says that the run formed the Cluster.
+/// Whether the finding says that the run had to form the Cluster.
 pub(crate) fn is_unformed_cluster(finding: &Finding) -> bool {
     finding.id == causes::CLUSTER_NOT_FORMED.id
 }
 
-/// The category of the rule with this id. An id without a rule, such as a guarantee's, is general.
+/// Returns the category of the rule with this id. An id without a rule, such as a guarantee's, is
+/// general.
 pub(crate) fn category(id: &str) -> Category {
     Rule::with_id(id).map_or(Category::General, |rule| rule.category)
 }
 
-/// Makes a finding one about manifests that the API server refuses, as `check` reports it.
+/// Gives a finding the id and title under which `check` reports manifests that the API server
+/// refuses.
 pub(crate) fn blame_refusal(finding: &mut Finding) {
     start::RULE.id.clone_into(&mut finding.id);
     finding.title = title(&finding.id);
 }
 
-/// The title of the rule with this id.
+/// Returns the title of the rule with this id, or `None` if there is no such rule.
 pub(crate) fn title(id: &str) -> Option<String> {
     Rule::with_id(id).map(|rule| rule.title.to_owned())
 }
@@ -419,7 +498,7 @@ pub(crate) fn needs_no_run(id: &str) -> bool {
     Rule::with_id(id).is_some_and(|rule| rule.example.is_some())
 }
 
-/// The finding for manifests that gave no observation.
+/// Returns the finding for manifests that did not start, so that there is no observation.
 pub(crate) fn failed_start(subject: String, text: String, place: Option<Place>) -> Finding {
     let explanation =
         Explanation { subject, place, ..Explanation::default() }.fails(Source::Observed);
@@ -431,7 +510,7 @@ pub(crate) fn is_override(finding: &Finding) -> bool {
     finding.id == causes::SETTING_WITHOUT_EFFECT.id
 }
 
-/// The finding for a container that crash-loops, and that no observation has.
+/// Returns the finding for a crash-looping container that is not part of any observation.
 pub(crate) fn crashed(
     subject: String,
     crash: &crate::verdicts::Cause,
@@ -448,12 +527,16 @@ pub(crate) fn crashed(
     Draft::new(&causes::CONTAINER_DOES_NOT_START, explanation.fails(Source::Observed)).finish()
 }
 
-fn unknown(context: &Context<'_>) -> Explanation {
+/// Describes a symptom that no rule confirms, with the roles and the end of the log as evidence.
+fn explain_unknown_cause(context: &Context<'_>) -> Explanation {
+    const LOG_LINES: usize = 5;
+
     let mut explanation = context
         .explain(format!("cause unknown; seen: {}", context.symptom.text))
         .roles(context.view());
     if let Some(log) = context.logs().next_back() {
-        explanation.evidence.extend(log.lines.iter().rev().take(5).rev().cloned());
+        let start = log.lines.len().saturating_sub(LOG_LINES);
+        explanation.evidence.extend_from_slice(&log.lines[start..]);
     }
     if context.shard().is_some() {
         explanation.released = Some(Cause { text: "cause unknown".to_owned(), place: None });
@@ -461,6 +544,7 @@ fn unknown(context: &Context<'_>) -> Explanation {
     explanation
 }
 
+/// Appends the item unless the list already has it.
 pub(crate) fn push_new<T: PartialEq>(list: &mut Vec<T>, item: T) {
     if !list.contains(&item) {
         list.push(item);

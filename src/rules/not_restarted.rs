@@ -1,11 +1,12 @@
-//! An upgrade gives new settings to one workload, and leaves another one running with the old ones.
+//! The rule for an upgrade that gives new settings to one workload, and leaves another one running
+//! with the old settings.
 
 use crate::{
     manifest::{
         Source,
-        applications::{Connection, FaultKind, NEEDLESS_PASSWORD, Outdated},
+        applications::{Connection, FaultKind, Outdated},
     },
-    rules::{Facts, Rule, draft::Draft, explanation::Explanation},
+    rules::{Facts, Rule, connections::attempt_source, draft::Draft, explanation::Explanation},
     survival::{
         Event,
         observation::{Attempt, Observation, Reach, Upgrade},
@@ -26,46 +27,79 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Returns a draft for each client and each server that an upgrade leaves with old settings.
 pub(super) fn drafts(facts: &Facts<'_>, observation: &Observation) -> Vec<Draft> {
     let Some(upgrade) = &observation.upgrade else { return Vec::new() };
-    let failed = observation.connections.iter().filter(|attempt| attempt.result.fails());
-    let failed: Vec<_> = failed
-        .filter_map(|attempt| Some((facts.usage.connections.get(attempt.connection)?, attempt)))
-        .collect();
-    // No restart helps a client that also fails with the new settings on both ends.
-    let fails_anyway = |client: &String| {
-        failed.iter().any(|(other, _)| other.outdated.is_none() && other.clients.contains(client))
-    };
-    let clients =
-        failed.iter().filter(|(connection, _)| !connection.clients.iter().all(fails_anyway));
-    let clients = clients
-        .filter_map(|(connection, attempt)| of_connection(facts, upgrade, connection, attempt));
-    let servers = upgrade.with_old_password.iter().filter_map(|workload| {
-        let server =
-            facts.roles.servers().find(|server| server.id.workload.to_string() == *workload)?;
-        let why = format!(
-            "{workload} is not restarted and would keep the old password, while the rest of this \
-             Redis gets the new one"
-        );
-        Some(Explanation::new(server, why).predicted().fails(Source::Written))
-    });
+
+    let clients = explain_failed_connections(facts, observation, upgrade);
+    let servers = upgrade
+        .with_old_password
+        .iter()
+        .filter_map(|workload| explain_old_password(facts, workload));
     clients
+        .into_iter()
         .chain(servers)
         .map(|explanation| Draft::new(&RULE, explanation.of_event(Event::Upgrade)))
         .collect()
 }
 
-fn of_connection(
+/// Explains the failed connections that a restart would fix.
+fn explain_failed_connections(
+    facts: &Facts<'_>,
+    observation: &Observation,
+    upgrade: &Upgrade,
+) -> Vec<Explanation> {
+    let mut failures = Vec::new();
+    for attempt in &observation.connections {
+        if attempt.result.fails()
+            && let Some(connection) = facts.usage.connections.get(attempt.connection)
+        {
+            failures.push((connection, attempt));
+        }
+    }
+
+    // No restart helps a client that also fails with the new settings on both ends.
+    let failing_anyway: Vec<&String> = failures
+        .iter()
+        .filter(|(connection, _)| connection.outdated.is_none())
+        .flat_map(|(connection, _)| &connection.clients)
+        .collect();
+
+    let mut explanations = Vec::new();
+    for &(connection, attempt) in &failures {
+        let restart_helps =
+            connection.clients.iter().any(|client| !failing_anyway.contains(&client));
+        if restart_helps {
+            explanations.extend(explain_connection(facts, upgrade, connection, attempt));
+        }
+    }
+    explanations
+}
+
+/// Blames a Redis or Sentinel workload that keeps the old password.
+fn explain_old_password(facts: &Facts<'_>, workload: &str) -> Option<Explanation> {
+    let server = facts.roles.servers().find(|server| server.id.workload.to_string() == workload)?;
+    let why = format!(
+        "{workload} is not restarted and would keep the old password, while the rest of this \
+         Redis gets the new one"
+    );
+    Some(Explanation::new(server, why).predicted().fails(Source::Written))
+}
+
+/// Blames the end of a connection that was not restarted. `None` if both ends are up to date.
+fn explain_connection(
     facts: &Facts<'_>,
     upgrade: &Upgrade,
     connection: &Connection,
     attempt: &Attempt,
 ) -> Option<Explanation> {
-    let (client, redis) = (connection.client(), &facts.redis.server.id.workload);
-    let is_login = matches!(attempt.result, Reach::LoginRefused | Reach::NeedlessPassword);
+    let client = connection.client();
+    let redis = &facts.redis.server.id.workload;
+    let is_login_failure = matches!(attempt.result, Reach::LoginRefused | Reach::NeedlessPassword);
+
     let mut explanation = match connection.outdated? {
         Outdated::Client => {
-            let kept = if is_login {
+            let kept = if is_login_failure {
                 "password".to_owned()
             } else {
                 format!("settings for {}", connection.address)
@@ -83,7 +117,7 @@ fn of_connection(
                 .at(connection.place.clone())
         }
         Outdated::Redis => {
-            let kept = if is_login { "password" } else { "settings" };
+            let kept = if is_login_failure { "password" } else { "settings" };
             let why = format!(
                 "{redis} is not restarted and keeps the old {kept}, so the new pods of {client} \
                  cannot use it"
@@ -91,13 +125,9 @@ fn of_connection(
             Explanation::new(&facts.redis.server, why)
         }
     };
+
+    let fault_kind = is_login_failure.then_some(FaultKind::Login);
     explanation.quote.clone_from(&attempt.reason);
-    explanation
-        .sources
-        .extend(connection.sources.of(is_login.then_some(FaultKind::Login)).cloned());
-    Some(explanation.fails(if attempt.result == Reach::NeedlessPassword {
-        Source::inferred(NEEDLESS_PASSWORD[1])
-    } else {
-        Source::Observed
-    }))
+    explanation.sources.extend(connection.sources.of(fault_kind).cloned());
+    Some(explanation.fails(attempt_source(attempt)))
 }

@@ -3,15 +3,15 @@
 
 use crate::{manifest::Source, survival::Severity};
 
-/// What a cause means for the deployment if all its facts are true, the mildest first.
+/// How serious a cause is for the deployment if all its facts are true. The mildest comes first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Impact {
-    /// It is true of most Redis with default settings, or does not matter for this one.
+    /// The cause applies to most Redis with default settings, or does not matter for this one.
     Hint,
-    /// Something in the manifests shows that it matters.
+    /// Something in the manifests shows that the cause matters.
     #[default]
     Risk,
-    /// The run could not tell.
+    /// The run was inconclusive.
     Unknown,
     /// The manifests do not do what they set out to do.
     Failure,
@@ -28,17 +28,20 @@ impl From<Severity> for Impact {
     }
 }
 
-/// The highest severity that the weakest of these facts supports.
+/// Returns the highest severity that the weakest of the facts supports. `sources` says how each
+/// fact is known.
 pub(super) fn severity(impact: Impact, sources: &[Source]) -> Severity {
-    let is_explained = sources.iter().any(
+    // A difference between the run and production may have caused the failure.
+    let may_be_caused_by_run = sources.iter().any(
         |source| matches!(source, Source::Assumed { record, .. } if record.explains_failure()),
     );
     let is_guessed =
         sources.is_empty() || sources.iter().any(|source| matches!(source, Source::Inferred(_)));
+
     match impact {
         Impact::Hint | Impact::Risk => Severity::Warning,
         Impact::Unknown => Severity::Untested,
-        Impact::Failure if is_explained => Severity::Untested,
+        Impact::Failure if may_be_caused_by_run => Severity::Untested,
         Impact::Failure if is_guessed => Severity::Warning,
         Impact::Failure => Severity::Error,
     }

@@ -1,7 +1,7 @@
-//! Lists what a run saw besides its symptoms: warning events, failed hooks, kills after the grace
-//! period and restarts.
+//! Lists the *signs* of a run: warning events, failed hooks, kills after the grace period and
+//! restarts. They are evidence besides the symptoms, and need not mean that anything failed.
 //!
-//! Each sign belongs to the fault, to a symptom, or gets a finding of its own.
+//! The injected fault or a symptom accounts for most signs. Any other gets a finding of its own.
 
 use crate::{
     manifest::{Container, Place},
@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Events of a pod that starts, stops or loses its node. If their cause lasts, the pod is not
 /// ready, which is a symptom.
-const PASSING: &[&str] = &[
+const TRANSIENT_REASONS: &[&str] = &[
     "Failed",
     "FailedAttachVolume",
     "FailedBinding",
@@ -35,112 +35,134 @@ const PASSING: &[&str] = &[
     "RecreatingFailedPod",
     "Unhealthy",
 ];
+
 /// Events that come with a deletion or a restart. The restart is a sign itself.
-const OF_AN_END: &[&str] = &["BackOff", "Killing"];
+const TERMINATION_REASONS: &[&str] = &["BackOff", "Killing"];
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum SignKind<'o> {
-    /// `preStop` or `postStart`, and the event.
+    /// The name of the hook, `preStop` or `postStart`, and the Kubernetes event.
     FailedHook(&'static str, &'o Warning),
+    /// Any other Kubernetes event.
     Event(&'o Warning),
+    /// A container ran until the end of its grace period.
     Killed,
     Restarts(Restarted),
 }
 
-/// What explains a sign.
+/// The explanation for a sign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Account {
-    /// Deploying and the fault bring it about in any deployment.
+    /// Deploying or the injected fault causes the sign in any deployment.
     Fault,
-    /// It is of the manifests that an upgrade replaced, or of a pod without Redis.
+    /// The sign belongs to the manifests that an upgrade replaced, or to a pod without Redis.
     OtherManifests,
-    /// The finding of a symptom.
+    /// The finding of a symptom covers the sign.
     Symptom,
-    /// Only a finding of its own.
+    /// Nothing explains the sign, so it needs a finding of its own.
     Open,
 }
 
+/// A warning event, a failed hook, a kill or the restarts of one container.
 pub(super) struct Sign<'o> {
     pub(super) kind: SignKind<'o>,
     pub(super) observation: &'o Observation,
-    /// A server in its pod, preferably that of its container; `None` for any other object.
+    /// A Redis or Sentinel in the sign's pod, preferably the one in the sign's container. `None` if
+    /// the sign is about any other object.
     pub(super) member: Option<&'o Member>,
+    /// The name of the container, if the sign names one.
     pub(super) container: Option<String>,
 }
 
-/// Every sight of every member, oldest first.
-fn members(observation: &Observation) -> impl Iterator<Item = &Member> {
-    let last = observation.after.iter().map(|after| &after.view);
+/// Returns the members of every view, oldest view first. A member occurs once for each view.
+fn members_of_all_views(observation: &Observation) -> impl Iterator<Item = &Member> {
+    let last_view = observation.after.iter().map(|after| &after.view);
     [&observation.before.view]
         .into_iter()
         .chain(&observation.views)
-        .chain(last)
+        .chain(last_view)
         .flat_map(|view: &View| &view.members)
 }
 
+/// Returns all signs of an observation: first events and hooks, then kills, then restarts.
 pub(super) fn all(observation: &Observation) -> Vec<Sign<'_>> {
-    let sign = |kind, pod: &str, container: Option<&String>| {
-        let member = members(observation)
-            .filter(|member| member.pod == pod)
-            .min_by_key(|member| Some(&member.container) != container);
-        Sign { kind, observation, member, container: container.cloned() }
-    };
-    let events = observation.warnings.iter().map(|warning| {
+    let mut signs = Vec::new();
+    for warning in &observation.warnings {
         let kind = match warning.reason.as_str() {
             "FailedPreStopHook" => SignKind::FailedHook("preStop", warning),
             "FailedPostStartHook" => SignKind::FailedHook("postStart", warning),
             _ => SignKind::Event(warning),
         };
-        sign(kind, &warning.object, warning.container.as_ref())
-    });
-    let overdue = observation
-        .faults
-        .iter()
-        .flat_map(|fault| &fault.overdue)
-        .map(|(pod, container)| sign(SignKind::Killed, pod, Some(container)));
-    // A server may have exited by itself at the last moment.
-    let kills = overdue.filter(|kill| !kill.log().is_some_and(|log| log.has(Logged::Exits)));
-    events.chain(kills).chain(restarts(observation)).collect()
+        signs.push(Sign::new(kind, observation, &warning.object, warning.container.clone()));
+    }
+
+    for (pod, container) in observation.faults.iter().flat_map(|fault| &fault.overdue) {
+        let kill = Sign::new(SignKind::Killed, observation, pod, Some(container.clone()));
+        // A server may have exited by itself at the last moment.
+        let has_exited = kill.log().is_some_and(|log| log.has(Logged::Exits));
+        if !has_exited {
+            signs.push(kill);
+        }
+    }
+
+    signs.extend(restart_signs(observation));
+    signs
 }
 
-fn restarts(observation: &Observation) -> impl Iterator<Item = Sign<'_>> {
+/// Returns a sign for each container that restarted, with its latest restart count.
+fn restart_signs(observation: &Observation) -> Vec<Sign<'_>> {
     let mut latest = BTreeMap::new();
-    for member in members(observation) {
-        // An observation of an earlier version has only the restarts of the server.
-        let own =
-            member.last_exit.clone().filter(|_| member.restarted.is_empty() && member.restarts > 0);
-        let own = own.map(|last_exit| Restarted {
+    for member in members_of_all_views(observation) {
+        for restarted in restarted_containers(member) {
+            latest.insert((&member.uid, restarted.container.clone()), restarted);
+        }
+    }
+
+    let mut signs = Vec::new();
+    for ((pod_uid, container), restarted) in latest {
+        let member = members_of_all_views(observation)
+            .filter(|member| member.uid == *pod_uid)
+            .min_by_key(|member| member.container != container);
+        let kind = SignKind::Restarts(restarted);
+        signs.push(Sign { kind, observation, member, container: Some(container) });
+    }
+    signs
+}
+
+/// Returns the containers of the member's pod that have restarted.
+fn restarted_containers(member: &Member) -> Vec<Restarted> {
+    // An observation of an earlier version has only the restarts of the server.
+    if member.restarted.is_empty()
+        && member.restarts > 0
+        && let Some(last_exit) = &member.last_exit
+    {
+        return vec![Restarted {
             container: member.container.clone(),
             count: member.restarts,
-            last_exit,
-        });
-        latest.extend(
-            member
-                .restarted
-                .iter()
-                .cloned()
-                .chain(own)
-                .map(|restarted| ((&member.uid, restarted.container.clone()), restarted)),
-        );
+            last_exit: last_exit.clone(),
+        }];
     }
-    latest.into_iter().map(move |((uid, container), restarted)| {
-        let member = members(observation)
-            .filter(|member| member.uid == *uid)
-            .min_by_key(|member| member.container != container);
-        Sign {
-            kind: SignKind::Restarts(restarted),
-            observation,
-            member,
-            container: Some(container),
-        }
-    })
+    member.restarted.clone()
 }
 
 impl<'o> Sign<'o> {
+    fn new(
+        kind: SignKind<'o>,
+        observation: &'o Observation,
+        pod: &str,
+        container: Option<String>,
+    ) -> Self {
+        let member = members_of_all_views(observation)
+            .filter(|member| member.pod == pod)
+            .min_by_key(|member| Some(&member.container) != container.as_ref());
+        Self { kind, observation, member, container }
+    }
+
+    /// Decides what explains the sign.
     pub(super) fn account(&self, symptoms: &[Symptom]) -> Account {
-        if self.is_of_fault() {
+        if self.is_caused_by_fault() {
             Account::Fault
-        } else if self.is_of_other_manifests() {
+        } else if self.belongs_to_other_manifests() {
             Account::OtherManifests
         } else if symptoms.iter().any(|symptom| self.is_part_of(symptom)) {
             Account::Symptom
@@ -149,44 +171,49 @@ impl<'o> Sign<'o> {
         }
     }
 
-    fn is_of_fault(&self) -> bool {
-        let event = self.observation.event;
+    fn is_caused_by_fault(&self) -> bool {
         match &self.kind {
-            SignKind::Event(warning) => [PASSING, OF_AN_END]
-                .iter()
-                .any(|reasons| reasons.contains(&warning.reason.as_str())),
-            // Such an event leaves a hook no time, or no Redis to talk to.
+            SignKind::Event(warning) => {
+                let reason = warning.reason.as_str();
+                TRANSIENT_REASONS.contains(&reason) || TERMINATION_REASONS.contains(&reason)
+            }
             SignKind::FailedHook(hook, _) => {
-                *hook == "preStop" && !event.is_some_and(|event| event.spec().graceful)
+                // An event that is not graceful leaves a hook no time, or no Redis to talk to.
+                let is_graceful = self.observation.event.is_some_and(|event| event.spec().graceful);
+                *hook == "preStop" && !is_graceful
             }
             SignKind::Killed => false,
-            SignKind::Restarts(_)
-                if self
-                    .observation
-                    .before
-                    .view
-                    .members
-                    .iter()
-                    .any(|old| self.restarts_in(old) > Some(0)) =>
-            {
-                false
-            }
-            // The result of an event at a limit says how Redis ended.
-            SignKind::Restarts(restarted) => {
-                restarted.count <= self.hits() + self.stops()
-                    || self.hits() > 0 && event.is_some_and(|event| event.traits().fills.is_some())
-            }
+            SignKind::Restarts(restarted) => self.faults_explain_restarts(restarted),
         }
     }
 
-    fn is_of_other_manifests(&self) -> bool {
+    fn faults_explain_restarts(&self, restarted: &Restarted) -> bool {
+        let old_members = &self.observation.before.view.members;
+        let restarted_before_event =
+            old_members.iter().filter_map(|old| self.restart_count_in(old)).any(|count| count > 0);
+        if restarted_before_event {
+            return false;
+        }
+
+        let fault_count = self.fault_count();
+        if restarted.count <= fault_count + self.planned_stop_count() {
+            return true;
+        }
+
+        // The result of an event at a limit already says how Redis ended.
+        let is_at_limit =
+            self.observation.event.is_some_and(|event| event.traits().fills.is_some());
+        fault_count > 0 && is_at_limit
+    }
+
+    fn belongs_to_other_manifests(&self) -> bool {
         let Some(member) = self.member else { return !matches!(self.kind, SignKind::Event(_)) };
         self.observation.is_upgrade()
             && self.observation.before.view.members.iter().any(|old| old.uid == member.uid)
     }
 
+    /// Whether the finding of this symptom covers the sign.
     pub(super) fn is_part_of(&self, symptom: &Symptom) -> bool {
-        let is_in = |pod: &String| self.member.is_some_and(|member| member.pod == *pod);
         match (&self.kind, &symptom.kind) {
             (
                 SignKind::Restarts(_),
@@ -199,65 +226,84 @@ impl<'o> Sign<'o> {
             | (SignKind::Killed, SymptomKind::Limit(_)) => true,
             (SignKind::Killed, SymptomKind::Lost { shard }) => {
                 let shard = &self.observation.shards[*shard];
-                self.is_of_redis() && is_in(&shard.pod) && !shard.persistence.append_only
+                self.is_of_redis() && self.is_in_pod(&shard.pod) && !shard.persistence.append_only
             }
             _ => false,
         }
     }
 
-    /// How often a procedure stopped its container.
-    fn stops(&self) -> u64 {
-        let pods = self.observation.faults.iter().flat_map(|fault| &fault.stops);
-        pods.filter(|pod| self.member.is_some_and(|member| member.pod == **pod)).count() as u64
+    fn is_in_pod(&self, pod: &str) -> bool {
+        self.member.is_some_and(|member| member.pod == pod)
     }
 
-    /// How many faults hit its pod, and not an earlier one of that name. Each may restart its
-    /// containers once.
-    fn hits(&self) -> u64 {
+    /// Counts how often a procedure stopped a container of the sign's pod.
+    fn planned_stop_count(&self) -> u64 {
+        let stopped_pods = self.observation.faults.iter().flat_map(|fault| &fault.stops);
+        stopped_pods.filter(|pod| self.is_in_pod(pod)).count() as u64
+    }
+
+    /// Counts the faults that hit the sign's pod. Each may restart the pod's containers once.
+    fn fault_count(&self) -> u64 {
+        let Some(member) = self.member else { return 0 };
+
+        // A fault that ends one container does not explain the restart of another.
+        let event = self.observation.event;
         let ends_one_container = self.observation.faults.len() == 1
-            && self
-                .observation
-                .event
-                .is_some_and(|event| event.spec().destroys <= Destroys::Container);
+            && event.is_some_and(|event| event.spec().destroys <= Destroys::Container);
         let is_bystander =
             self.server().is_none_or(|server| server.is_sentinel && self.killing_probe().is_some());
-        let Some(member) = self.member.filter(|_| !(ends_one_container && is_bystander)) else {
+        if ends_one_container && is_bystander {
             return 0;
-        };
-        let named = self.observation.faults.iter().filter(|fault| fault.pods.contains(&member.pod));
-        named
-            .filter(|fault| {
-                self.observation
-                    .view_before(fault)
-                    .is_none_or(|view| view.members.iter().any(|old| old.uid == member.uid))
-            })
-            .count() as u64
+        }
+
+        let mut count = 0;
+        for fault in &self.observation.faults {
+            if !fault.pods.contains(&member.pod) {
+                continue;
+            }
+            // The fault may have hit an earlier pod of the same name.
+            let is_same_pod = match self.observation.view_before(fault) {
+                Some(view) => view.members.iter().any(|old| old.uid == member.uid),
+                None => true,
+            };
+            if is_same_pod {
+                count += 1;
+            }
+        }
+        count
     }
 
-    /// Whether its container restarted after it had been up, more often than faults explain.
+    /// Whether the container restarted after it had been up, more often than faults explain.
     /// Otherwise only its starts failed.
     pub(super) fn had_been_up(&self, restarted: &Restarted) -> bool {
-        let up = members(self.observation)
-            .filter(|seen| seen.ready && seen.answers())
-            .filter_map(|seen| self.restarts_in(seen));
-        up.filter(|count| *count < restarted.count).collect::<BTreeSet<_>>().len() as u64
-            > self.hits()
+        // Each restart count stands for one run of the container.
+        let earlier_healthy_runs: BTreeSet<u64> = members_of_all_views(self.observation)
+            .filter(|member| member.ready && member.answers())
+            .filter_map(|member| self.restart_count_in(member))
+            .filter(|count| *count < restarted.count)
+            .collect();
+        earlier_healthy_runs.len() as u64 > self.fault_count()
     }
 
-    /// The restarts of its container at one sight of its member; `None` for another member.
-    fn restarts_in(&self, seen: &Member) -> Option<u64> {
-        self.member.filter(|own| (&own.uid, &own.container) == (&seen.uid, &seen.container))?;
-        Some(
-            seen.restarted
-                .iter()
-                .find(|other| self.container.as_ref() == Some(&other.container))
-                .map_or(0, |own| own.count),
-        )
+    /// Returns the restart count of the sign's container in one view's record of a member. `None`
+    /// if that is not the sign's member.
+    fn restart_count_in(&self, recorded: &Member) -> Option<u64> {
+        let member = self.member?;
+        if member.uid != recorded.uid || member.container != recorded.container {
+            return None;
+        }
+
+        let restarted = recorded
+            .restarted
+            .iter()
+            .find(|restarted| self.container.as_ref() == Some(&restarted.container));
+        Some(restarted.map_or(0, |restarted| restarted.count))
     }
 
-    /// The probe for which the kubelet restarted its container.
+    /// Returns the probe whose failure made the kubelet restart the container.
     pub(super) fn killing_probe(&self) -> Option<&'static str> {
-        let (pod, container) = (&self.member?.pod, self.container.as_ref()?);
+        let pod = &self.member?.pod;
+        let container = self.container.as_ref()?;
         self.observation
             .warnings
             .iter()
@@ -265,7 +311,7 @@ impl<'o> Sign<'o> {
             .find_map(|warning| warning.killing_probe(container))
     }
 
-    /// The Redis or Sentinel in its container.
+    /// Returns the Redis or Sentinel in the sign's container, or `None` for any other container.
     pub(super) fn server(&self) -> Option<&'o Member> {
         self.member.filter(|member| self.container.as_ref() == Some(&member.container))
     }
@@ -274,16 +320,17 @@ impl<'o> Sign<'o> {
         self.server().is_some_and(|server| !server.is_sentinel)
     }
 
-    /// `Redis`, `Sentinel`, `the container metrics`.
+    /// Names the container for a message: `Redis`, `Sentinel` or `the container metrics`.
     pub(super) fn who(&self) -> String {
         match (self.server(), &self.container) {
-            (Some(server), _) => if server.is_sentinel { "Sentinel" } else { "Redis" }.to_owned(),
+            (Some(server), _) if server.is_sentinel => "Sentinel".to_owned(),
+            (Some(_), _) => "Redis".to_owned(),
             (None, Some(name)) => format!("the container {name}"),
             (None, None) => "a container".to_owned(),
         }
     }
 
-    /// The logs of its container, oldest first.
+    /// Returns the logs of the container, oldest first.
     pub(super) fn logs(&self) -> impl DoubleEndedIterator<Item = &'o Log> {
         let pod = self.member.map(|member| &member.pod);
         self.observation.logs.iter().filter(move |log| {
@@ -291,32 +338,33 @@ impl<'o> Sign<'o> {
         })
     }
 
-    /// The log of the process that the event hit.
+    /// Returns the log of the process that the event hit.
     pub(super) fn log(&self) -> Option<&'o Log> {
         self.logs().rfind(|log| log.before_event)
     }
 
-    /// Its container in the manifests.
+    /// Returns the container in the manifests. If the event of a failed hook names no container,
+    /// this is the first one with such a hook.
     pub(super) fn spec<'a>(&self, facts: &Facts<'a>) -> Option<Container<'a>> {
-        facts.workload(facts.server_of(self.member?))?.containers().find(|container| {
-            match (&self.container, &self.kind) {
-                (None, SignKind::FailedHook(hook, _)) => {
-                    container.json["lifecycle"][hook].is_object()
-                }
-                (name, _) => name.as_deref() == Some(container.name()),
+        let server = facts.server_of(self.member?);
+        let mut containers = facts.workload(server)?.containers();
+        match (&self.container, &self.kind) {
+            (Some(name), _) => containers.find(|container| container.name() == name.as_str()),
+            (None, SignKind::FailedHook(hook, _)) => {
+                containers.find(|container| container.json["lifecycle"][hook].is_object())
             }
-        })
+            (None, _) => None,
+        }
     }
 
-    /// The line of a field of its container, such as `/lifecycle`, or of the nearest field above
-    /// it.
+    /// Returns the line of a field of the container, such as `/lifecycle`, or of the nearest field
+    /// above it.
     pub(super) fn field(&self, facts: &Facts<'_>, pointer: &str) -> Option<Place> {
-        self.spec(facts).map(|container| {
-            container.workload.object.place_of(&format!("{}{pointer}", container.pointer))
-        })
+        let container = self.spec(facts)?;
+        Some(container.workload.object.place_of(&format!("{}{pointer}", container.pointer)))
     }
 
-    /// Blames its container.
+    /// Starts an explanation that blames the container, with the sign as its evidence.
     pub(super) fn explain(&self, facts: &Facts<'_>, why: String) -> Explanation {
         let server = self.member.map_or(&facts.redis.server, |member| facts.server_of(member));
         Explanation {
@@ -326,12 +374,10 @@ impl<'o> Sign<'o> {
         }
     }
 
-    /// What was seen, without a cause.
+    /// Describes the sign in one line, without a cause.
     pub(super) fn seen(&self) -> String {
-        let (pod, container) = (
-            self.member.map_or("", |member| &member.pod),
-            self.container.as_deref().unwrap_or_default(),
-        );
+        let pod = self.member.map_or("", |member| &member.pod);
+        let container = self.container.as_deref().unwrap_or_default();
         match &self.kind {
             SignKind::Event(warning) | SignKind::FailedHook(_, warning) => {
                 format!("{}: event {}", warning.object, warning.reason)

@@ -1,5 +1,8 @@
-//! Finds in logs what the stand-in for an image lacks, and makes the record of it.
-//! `base::assumption` decides what follows.
+//! Recognises failures that come from the stand-in for an image, and not from the manifests.
+//!
+//! If an image cannot be pulled, programs of this machine run in its place. Such a *stand-in* may
+//! lack a tool, a module or a setting that the image has. This file finds that in logs and records
+//! it as an assumption. `base::assumption` decides what follows for the result.
 
 use crate::{
     base::assumption::{Assumption, Kind},
@@ -7,30 +10,34 @@ use crate::{
     rules::{causes::meant_setting, context::Context},
     survival::{
         observation::Observation,
-        view::ProblemKind,
+        view::{Member, ProblemKind},
         wordings::{Logged, refused_lines},
     },
     targets::{Applied, image::Programs},
 };
 
+/// The exit codes of a process that was stopped: it exited gracefully, or by SIGKILL or SIGTERM.
+const STOP_EXIT_CODES: [i32; 3] = [0, 137, 143];
+
 /// The programs that may have run in the place of an image.
 #[derive(Clone, Copy)]
 pub(crate) struct StandIn<'a> {
     image: &'a str,
-    /// Its Redis has a version that the tag does not stand for.
+    /// Whether the stand-in's Redis has a version that the image's tag does not stand for.
     is_other_version: bool,
 }
 
-/// What a stand-in lacks.
+/// Something that a stand-in lacks, and that the real image may have.
 pub(crate) struct Lack {
     pub(crate) record: Assumption,
-    /// The output that shows it.
+    /// The line of output that shows what is missing.
     line: String,
     remedy: String,
 }
 
 impl Lack {
-    /// Why the container at this place was not tested, and the remedy.
+    /// Returns a message that says why the container at this location was not tested, and what to
+    /// do about it.
     pub(crate) fn at(&self, place: &Place) -> String {
         format!("{}: {}, at {place}. {}", self.record.text, self.line, self.remedy)
     }
@@ -44,155 +51,202 @@ impl From<Lack> for Source {
 }
 
 impl<'a> StandIn<'a> {
-    /// `None` if the image itself runs.
+    /// Returns the stand-in for an image of applied manifests, or `None` if the image itself runs.
     pub(crate) fn applied(applied: &Applied, image: &'a str) -> Option<Self> {
-        (!applied.pulled.contains(image))
-            .then(|| Self { image, is_other_version: applied.other_version(image).is_some() })
+        if applied.pulled.contains(image) {
+            return None;
+        }
+        Some(Self { image, is_other_version: applied.other_version(image).is_some() })
     }
 
+    /// Returns the stand-in for an image of an observed run, or `None` if the image itself ran.
     pub(super) fn observed(observation: &Observation, image: &'a str) -> Option<Self> {
-        (!observation.pulled.contains(image)).then_some(Self { image, is_other_version: false })
+        if observation.pulled.contains(image) {
+            return None;
+        }
+        Some(Self { image, is_other_version: false })
     }
 
-    /// What keeps a container from starting, by the kubelet's error and the end of its log.
+    /// Finds what the stand-in lacks to start a container, from the kubelet's error and the end of
+    /// the container's log.
     pub(super) fn lacks_to_start(self, error: &str, log: &[String]) -> Option<Lack> {
-        let lines = || [error].into_iter().chain(log.iter().map(String::as_str));
-        let module = || {
-            lines()
-                .find(|line| Logged::ModuleNotOpened.is_in(line))
-                .map(|line| self.lack("a module", line))
-        };
-        let command =
-            error.contains("no such file or directory").then(|| self.lack("a program", error));
-        let build = || {
-            lines()
-                .find(|line| Logged::NotInBuild.is_in(line))
-                .map(|line| self.lack("a build option", line))
-        };
-        let of_redis = || module().or_else(build).or_else(|| self.lacks_setting(log));
-        command
-            .or_else(|| self.lacks_program(lines()))
-            .or_else(of_redis)
+        if error.contains("no such file or directory") {
+            return Some(self.lack("a program", error));
+        }
+
+        let mut lines = vec![error];
+        lines.extend(log.iter().map(String::as_str));
+        if let Some(lack) = self.lacks_program(lines.iter().copied()) {
+            return Some(lack);
+        }
+        if let Some(line) = lines.iter().find(|line| Logged::ModuleNotOpened.is_in(line)) {
+            return Some(self.lack("a module", line));
+        }
+        if let Some(line) = lines.iter().find(|line| Logged::NotInBuild.is_in(line)) {
+            return Some(self.lack("a build option", line));
+        }
+
+        self.lacks_setting(log)
             .or_else(|| self.lacks_library(log))
-            .or_else(|| self.of_database(log))
+            .or_else(|| self.lacks_postgres_feature(log))
     }
 
-    /// A library of Python or Node that the image would bring.
+    /// Finds a missing Python or Node library that the image would bring.
     fn lacks_library(self, log: &[String]) -> Option<Lack> {
         let errors = ["ModuleNotFoundError", "Error: Cannot find module", "MODULE_NOT_FOUND"];
         let line = log.iter().find(|line| errors.iter().any(|error| line.contains(error)))?;
+
         if line.contains("'/usr/local/bin/") {
             let remedy = "In a script, `$0` is a link in /usr/local/bin. Its own folder is \
                           `$(dirname \"$(readlink -f \"$0\")\")`.";
             return Some(Lack { remedy: remedy.to_owned(), ..self.lack("a file", line) });
         }
+
         let remedy = "Put the libraries into the folder of the program, and start it from its \
                       virtual environment if it has one.";
         Some(Lack { remedy: remedy.to_owned(), ..self.lack("a library", line) })
     }
 
-    /// The stand-in for PostgreSQL has another version and fewer extensions, so none of its crashes
-    /// says anything about the image.
-    fn of_database(self, log: &[String]) -> Option<Lack> {
-        Programs::is_postgres(self.image)
-            .then(|| self.lack("something that it needs to start", &log.join(" / ")))
+    /// Blames every crash of PostgreSQL on the stand-in. It has another version and fewer
+    /// extensions, so none of its crashes says anything about the image.
+    fn lacks_postgres_feature(self, log: &[String]) -> Option<Lack> {
+        if !Programs::is_postgres(self.image) {
+            return None;
+        }
+        Some(self.lack("something that it needs to start", &log.join(" / ")))
     }
 
-    /// A command that a start script does not find. The image may have it at any path.
+    /// Finds a command that a start script could not find. The image may have it at any path.
     pub(crate) fn lacks_program<'l>(self, log: impl IntoIterator<Item = &'l str>) -> Option<Lack> {
-        log.into_iter().find_map(|line| {
-            self.lacks_tool([line]).or_else(|| Some(self.lack(not_found(line)?, line)))
-        })
+        for line in log {
+            if let Some(lack) = self.lacks_tool([line]) {
+                return Some(lack);
+            }
+            if let Some(command) = missing_command(line) {
+                return Some(self.lack(command, line));
+            }
+        }
+        None
     }
 
-    /// A command that a probe or a hook does not find. A script at another path must come from the
+    /// Finds a command or a shell feature that a probe or a hook could not use. A command counts
+    /// only if it has no path or is in a `bin` folder: any other script must come from the
     /// manifests.
     pub(super) fn lacks_tool<'l>(self, output: impl IntoIterator<Item = &'l str>) -> Option<Lack> {
-        output.into_iter().find_map(|line| {
+        for line in output {
             if self.lacks_shell_feature(line) {
                 return Some(self.lack("a shell feature", line));
             }
-            let tool =
-                not_found(line).filter(|tool| !tool.contains('/') || tool.contains("bin/"))?;
-            let is_main_program = line.contains(": executable file not found")
-                && ImageRef::parse(self.image).family().is_none();
-            let otherwise = if is_main_program {
-                format!(
-                    "name a program called {tool} under `images:` in the config file. It sees \
-                     only its own folder"
-                )
-            } else {
-                format!("install {tool} on this machine")
-            };
-            Some(Lack {
-                remedy: format!("Run with access to the registry, or {otherwise}."),
-                ..self.lack(tool, line)
-            })
-        })
+            if let Some(tool) = missing_command(line)
+                && (!tool.contains('/') || tool.contains("bin/"))
+            {
+                let remedy = self.remedy_for_tool(tool, line);
+                return Some(Lack { remedy, ..self.lack(tool, line) });
+            }
+        }
+        None
     }
 
-    /// Whether dash, the `sh` of this machine, refuses what the `sh` of the image may take. Dash
-    /// has `pipefail` since Debian 13.
+    fn remedy_for_tool(self, tool: &str, line: &str) -> String {
+        let is_main_program = line.contains(": executable file not found")
+            && ImageRef::parse(self.image).family().is_none();
+        let alternative = if is_main_program {
+            format!(
+                "name a program called {tool} under `images:` in the config file. It sees only \
+                 its own folder"
+            )
+        } else {
+            format!("install {tool} on this machine")
+        };
+        format!("Run with access to the registry, or {alternative}.")
+    }
+
+    /// Whether dash, the `sh` of this machine, refuses something that the image's `sh` may accept.
     fn lacks_shell_feature(self, line: &str) -> bool {
-        let is_of = |systems: &[&str]| systems.iter().any(|name| self.image.contains(name));
-        line.contains(": Bad substitution") && is_of(&["alpine", "busybox"])
-            || line.contains(": Illegal option -o pipefail")
-                && !is_of(&["buster", "bullseye", "bookworm"])
+        let is_based_on = |systems: &[&str]| systems.iter().any(|name| self.image.contains(name));
+        let lacks_substitution =
+            line.contains(": Bad substitution") && is_based_on(&["alpine", "busybox"]);
+        // Dash has `pipefail` since Debian 13.
+        let lacks_pipefail = line.contains(": Illegal option -o pipefail")
+            && !is_based_on(&["buster", "bullseye", "bookworm"]);
+        lacks_substitution || lacks_pipefail
     }
 
-    /// Redis 8 names all settings that it refuses. One typing error among them stops the image too.
+    /// Finds a setting that the stand-in refuses, and that the image's Redis may know.
     fn lacks_setting(self, log: &[String]) -> Option<Lack> {
         let error = log.iter().find(|line| Logged::UnknownSetting.is_in(line))?;
-        let names: Vec<&str> = log
+        let refused_names: Vec<&str> = log
             .iter()
             .flat_map(|line| refused_lines(line))
             .filter_map(|line| line.split([' ', '\'']).next())
             .collect();
-        let may_exist = |name: &&str| {
-            let is_name = name.chars().all(|letter| letter.is_ascii_lowercase() || letter == '-')
-                && name.contains('-');
-            let is_plausible = ["primaryauth", "primaryuser", "lookahead"].contains(name)
-                || is_name && meant_setting(name).is_none();
-            self.is_other_version && is_plausible || ImageRef::parse(self.image).adds_setting(name)
-        };
-        let first = names.first().filter(|_| names.iter().all(may_exist))?;
+        let first = refused_names.first()?;
+
+        // Redis 8 names all settings that it refuses. One typo among them stops the image too.
+        if !refused_names.iter().all(|name| self.image_may_know(name)) {
+            return None;
+        }
         Some(self.lack(&format!("the setting {first}"), error.trim_end_matches(':')))
     }
 
-    fn lack(self, what: &str, line: &str) -> Lack {
+    fn image_may_know(self, setting: &str) -> bool {
+        let may_be_of_other_version = self.is_other_version && is_plausible_setting(setting);
+        may_be_of_other_version || ImageRef::parse(self.image).adds_setting(setting)
+    }
+
+    /// Records that the stand-in lacks something, with the usual remedy.
+    fn lack(self, missing: &str, line: &str) -> Lack {
         let remedy = "Run with access to the registry, or name a program under `images:` in the \
-                      config file."
-            .to_owned();
-        let record = Assumption::hindering(
-            Kind::StandIn,
-            self.image,
-            format!("the stand-in for {} lacks {what}", self.image),
-        );
-        Lack { record, line: line.to_owned(), remedy }
+                      config file.";
+        let text = format!("the stand-in for {} lacks {missing}", self.image);
+        let record = Assumption::hindering(Kind::StandIn, self.image, text);
+        Lack { record, line: line.to_owned(), remedy: remedy.to_owned() }
     }
 }
 
-/// The command that a shell or the container runtime does not find.
-fn not_found(line: &str) -> Option<&str> {
-    let of_shell = [": not found", ": command not found"]
+/// Whether a name looks like a real setting of some version, and not like a typo.
+fn is_plausible_setting(name: &str) -> bool {
+    if ["primaryauth", "primaryuser", "lookahead"].contains(&name) {
+        return true;
+    }
+
+    let has_usual_form = name.contains('-')
+        && name.chars().all(|letter| letter.is_ascii_lowercase() || letter == '-');
+    has_usual_form && meant_setting(name).is_none()
+}
+
+/// Returns the command that a shell or the container runtime reports as not found in this line.
+fn missing_command(line: &str) -> Option<&str> {
+    let shell_error = [": not found", ": command not found"]
         .iter()
-        .find_map(|end| line.trim_end().strip_suffix(end));
-    let before = of_shell.or_else(|| Some(line.split_once(": executable file not found")?.0))?;
-    Some(before.rsplit(' ').next()?.trim_matches('"'))
+        .find_map(|suffix| line.trim_end().strip_suffix(suffix));
+    let before_error = match shell_error {
+        Some(before) => before,
+        None => line.split_once(": executable file not found")?.0,
+    };
+
+    let last_word = before_error.rsplit(' ').next()?;
+    Some(last_word.trim_matches('"'))
 }
 
-/// How a symptom is known.
+/// Returns how a symptom is known. It counts as observed unless a stand-in, or a policy that the
+/// run does not enforce, may have caused it.
 pub(super) fn source(context: &Context<'_>) -> Source {
-    let lack =
-        tool_of_probe(context).or_else(|| data_format(context)).or_else(|| protected_mode(context));
-    lack.map(Source::from).or_else(|| plugin_policy(context)).unwrap_or(Source::Observed)
+    let lack = missing_probe_tool(context)
+        .or_else(|| unsupported_data_format(context))
+        .or_else(|| stricter_protected_mode(context));
+    match lack {
+        Some(lack) => Source::from(lack),
+        None => unenforced_policy(context).unwrap_or(Source::Observed),
+    }
 }
 
-/// The server refuses other hosts, and that of the image may not: before Redis 7 a `bind` admits
-/// them, and a vendor has its own default.
-fn protected_mode(context: &Context<'_>) -> Option<Lack> {
+/// Detects a stand-in that refuses other hosts where the image may admit them. Before Redis 7 a
+/// `bind` admits them, and a vendor's image has its own default.
+fn stricter_protected_mode(context: &Context<'_>) -> Option<Lack> {
     let problem = context.problem_of(&[ProblemKind::Protected])?;
     let server = context.server();
+
     let may_bind =
         server.config.setting("bind").is_some() || server.config.unknown("bind").is_some();
     let is_open_by_bind = server.id.image.major().is_some_and(|major| major < 7) && may_bind;
@@ -203,69 +257,76 @@ fn protected_mode(context: &Context<'_>) -> Option<Lack> {
     }
 
     let image = context.facts.container(server)?.json["image"].as_str()?;
-    Some(
-        StandIn::observed(context.observation, image)?
-            .lack("an exception from protected mode", &problem.text),
-    )
+    let stand_in = StandIn::observed(context.observation, image)?;
+    Some(stand_in.lack("an exception from protected mode", &problem.text))
 }
 
-/// The servers never reached each other, and a policy that the run does not enforce may allow that.
-fn plugin_policy(context: &Context<'_>) -> Option<Source> {
-    use ProblemKind::{
-        ClusterSplit, NoMaster, ReplicaNotSynced, SentinelWithoutMaster, SentinelWithoutPeers,
-        SeveralMasters,
-    };
-    let why = context
-        .facts
-        .usage
-        .unknown_policy
-        .as_ref()
-        .filter(|_| !context.observation.before.problems.is_empty())?;
-    let is_apart = context.is(&[
-        ClusterSplit,
-        NoMaster,
-        ReplicaNotSynced,
-        SentinelWithoutMaster,
-        SentinelWithoutPeers,
-        SeveralMasters,
+/// Detects servers that never reached each other, although a policy that the run does not enforce
+/// may allow their traffic.
+fn unenforced_policy(context: &Context<'_>) -> Option<Source> {
+    let why = context.facts.usage.unknown_policy.as_ref()?;
+    let was_healthy = context.observation.before.problems.is_empty();
+    if was_healthy {
+        return None;
+    }
+
+    let servers_are_apart = context.is(&[
+        ProblemKind::ClusterSplit,
+        ProblemKind::NoMaster,
+        ProblemKind::ReplicaNotSynced,
+        ProblemKind::SentinelWithoutMaster,
+        ProblemKind::SentinelWithoutPeers,
+        ProblemKind::SeveralMasters,
     ]);
     let may_wait_for_a_peer = context.is(&[ProblemKind::NotReady]) && context.facts.is_replicated();
     let lacks_dns =
         context.crash().is_some_and(|crash| Logged::UnresolvedMaster.is_in(&crash.text));
-    let record = Assumption::hindering(
-        Kind::Ignored,
-        "a policy",
-        format!("a NetworkPolicy isolates Redis, and {why}"),
-    );
+    let may_be_blocked = servers_are_apart || may_wait_for_a_peer || lacks_dns;
+    if !may_be_blocked {
+        return None;
+    }
+
+    let text = format!("a NetworkPolicy isolates Redis, and {why}");
+    let record = Assumption::hindering(Kind::Ignored, "a policy", text);
     let remedy = "Pass a NetworkPolicy that allows the same traffic with `--with FILE`.";
-    (is_apart || may_wait_for_a_peer || lacks_dns).then(|| Source::assumed(record, remedy))
+    Some(Source::assumed(record, remedy))
 }
 
-/// A tool that a probe or a hook of the server that is down does not find.
-fn tool_of_probe(context: &Context<'_>) -> Option<Lack> {
-    context.problem_of(&[ProblemKind::Crash, ProblemKind::NotReady])?;
-    let was_stopped =
-        |(reason, code): &(String, _)| reason != "OOMKilled" && matches!(code, 0 | 137 | 143);
-    let member =
-        context.member().filter(|member| member.last_exit.as_ref().is_none_or(was_stopped))?;
+/// Detects a server that is down because its probe or hook does not find a tool.
+fn missing_probe_tool(context: &Context<'_>) -> Option<Lack> {
+    if !context.is(&[ProblemKind::Crash, ProblemKind::NotReady]) {
+        return None;
+    }
+    let member = context.member()?;
+    if failed_by_itself(member) {
+        return None;
+    }
+
     let image = context.facts.container(context.server())?.json["image"].as_str()?;
+    let stand_in = StandIn::observed(context.observation, image)?;
     let warnings =
         context.observation.warnings.iter().filter(|warning| warning.object == member.pod);
-    StandIn::observed(context.observation, image)?
-        .lacks_tool(warnings.flat_map(|warning| warning.message.lines()))
+    stand_in.lacks_tool(warnings.flat_map(|warning| warning.message.lines()))
 }
 
-/// The new Redis refuses files that its image reads, as Redis 7.0 does in the place of `redis:7`.
-fn data_format(context: &Context<'_>) -> Option<Lack> {
-    let [old, new] = &context.observation.upgrade.as_ref()?.images;
+/// Whether the member's last run ended in an error or out of memory, rather than being stopped.
+fn failed_by_itself(member: &Member) -> bool {
+    let Some((reason, exit_code)) = &member.last_exit else { return false };
+    reason == "OOMKilled" || !STOP_EXIT_CODES.contains(exit_code)
+}
+
+/// Detects a stand-in that refuses data files after an upgrade, although the new image reads them.
+/// Redis 7.0 does so in the place of `redis:7`.
+fn unsupported_data_format(context: &Context<'_>) -> Option<Lack> {
+    let [old_image, new_image] = &context.observation.upgrade.as_ref()?.images;
     let line = context.logs().find_map(|log| log.find(Logged::UnreadableFormat))?;
-    let is_readable =
-        ImageRef::parse(new).reads_files_of(&ImageRef::parse(old)) == Some(Readable::Yes);
-    Some(
-        StandIn::observed(context.observation, new)
-            .filter(|_| is_readable)?
-            .lack("support for these files", line),
-    )
+    let readable = ImageRef::parse(new_image).reads_files_of(&ImageRef::parse(old_image));
+    if readable != Some(Readable::Yes) {
+        return None;
+    }
+
+    let stand_in = StandIn::observed(context.observation, new_image)?;
+    Some(stand_in.lack("support for these files", line))
 }
 
 #[cfg(test)]

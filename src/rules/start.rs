@@ -1,4 +1,5 @@
-//! The manifests cannot be read or applied.
+//! The rule for manifests that cannot be read or applied. It finds the fields that the API server
+//! would refuse, and repairs them with the nearest valid value.
 
 use crate::{
     manifest::{
@@ -33,53 +34,65 @@ const LONGEST_PORT_NAME: usize = 15;
 const LONGEST_LABEL: usize = 63;
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (workload, mut names) =
-        (facts.object().filter(|object| object.obstacle().is_none())?, Vec::new());
-    // The API server takes such a template, and refuses each of its pods.
-    let is_padded = |container: &Container<'_>| {
-        container.json["image"].as_str().is_some_and(|image| image.trim() != image)
-    };
-    if let Some(container) =
-        Workload::of(workload).and_then(|workload| workload.containers().find(is_padded))
-    {
-        let why = "the API server refuses its pods: the image must not have leading or trailing \
-                   whitespace";
-        return Some(
-            facts
-                .warn(why)
-                .at(workload.place_of(&format!("{}/image", container.pointer)))
-                .fails(Source::Written),
-        );
+    let workload = facts.object()?;
+    if workload.obstacle().is_some() {
+        return None;
     }
-    every_text(&workload.json["spec"], &mut names);
-    let used = names
-        .into_iter()
-        .collect::<BTreeSet<_>>()
-        .into_iter()
-        .filter_map(|name| facts.set.named("Secret", workload.namespace(), name));
-    let mut objects = [workload].into_iter().chain(used).chain(services(facts.set, workload));
-    let (object, refusal) =
-        objects.find_map(|object| Some((object, object.refusals().into_iter().next()?)))?;
-    let what =
-        if object.kind() == workload.kind() { "it".into() } else { object.key().to_string() };
-    Some(
-        facts
-            .warn(format!("the API server refuses {what}: {}", refusal.reason))
-            .at(refusal.place)
-            .fails(Source::Written),
-    )
+    explain_padded_image(facts, workload).or_else(|| explain_refused_object(facts, workload))
 }
 
-/// The Services that select its pods. Those of a Compose service are in no file.
+/// Reports whitespace around an image name. The API server takes such a template, and refuses each
+/// of its pods.
+fn explain_padded_image(facts: &Facts<'_>, workload: &Object) -> Option<Explanation> {
+    let container = Workload::of(workload)?.containers().find(has_padded_image)?;
+    let why = "the API server refuses its pods: the image must not have leading or trailing \
+               whitespace";
+    let place = workload.place_of(&format!("{}/image", container.pointer));
+    Some(facts.warn(why).at(place).fails(Source::Written))
+}
+
+fn has_padded_image(container: &Container<'_>) -> bool {
+    container.json["image"].as_str().is_some_and(|image| image.trim() != image)
+}
+
+/// Reports the first object that the API server refuses, among the workload, the Secrets that it
+/// names and its Services.
+fn explain_refused_object(facts: &Facts<'_>, workload: &Object) -> Option<Explanation> {
+    let mut texts = Vec::new();
+    every_text(&workload.json["spec"], &mut texts);
+    let names: BTreeSet<&str> = texts.into_iter().collect();
+    let secrets =
+        names.into_iter().filter_map(|name| facts.set.named("Secret", workload.namespace(), name));
+
+    let mut objects = vec![workload];
+    objects.extend(secrets);
+    objects.extend(services(facts.set, workload));
+
+    for object in objects {
+        let Some(refusal) = object.refusals().into_iter().next() else { continue };
+        let refused = if object.kind() == workload.kind() {
+            "it".to_owned()
+        } else {
+            object.key().to_string()
+        };
+        let why = format!("the API server refuses {refused}: {}", refusal.reason);
+        return Some(facts.warn(why).at(refusal.place).fails(Source::Written));
+    }
+    None
+}
+
+/// Returns the Services that select the object's pods. A Compose service has none, because its
+/// Services are in no file.
 fn services<'s>(set: &'s Index<'s>, object: &'s Object) -> Vec<&'s Object> {
-    let Some(workload) = Workload::of(object).filter(|_| !object.is_of_compose()) else {
+    if object.is_of_compose() {
         return Vec::new();
-    };
+    }
+    let Some(workload) = Workload::of(object) else { return Vec::new() };
     set.selectors("Service", &workload).filter(|service| leads_to(service, &workload)).collect()
 }
 
-/// The error for a refused object, if it is a Service of this workload that any cluster would
-/// refuse.
+/// Returns the finding for a refused object, if it is a Service of this workload that any cluster
+/// would refuse.
 pub(crate) fn refused_service(
     set: &Index<'_>,
     workload: &ObjectKey,
@@ -88,88 +101,104 @@ pub(crate) fn refused_service(
     let service =
         services(set, set.get(workload)?).into_iter().find(|service| service.key() == *refused)?;
     let Refusal { place, reason, .. } = service.refusals().into_iter().next()?;
-    Some(super::failed_start(
-        workload.to_string(),
-        format!("The API server refuses {refused}: {reason}."),
-        Some(place),
-    ))
+    let text = format!("The API server refuses {refused}: {reason}.");
+    Some(super::failed_start(workload.to_string(), text, Some(place)))
 }
 
+/// Replaces each refused value with a valid one, in all objects that Redis needs.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let needed: Vec<&Object> = facts.set.relevant(facts.roles).collect();
+    let objects: Vec<&Object> = facts.set.relevant(facts.roles).collect();
     let mut edits = Vec::new();
-    for object in &needed {
+    for object in &objects {
         for refusal in object.refusals() {
-            let Some(value) = accepted(object, &refusal) else { continue };
+            let Some(value) = nearest_valid_value(object, &refusal) else { continue };
+            let pointer = &refusal.pointer;
+
             // Selectors, Services and probes refer to labels and ports by their text.
-            let is_name = value.is_string()
-                && (refusal.pointer.contains("/ports/") || refusal.pointer.contains("abels/"));
-            for other in needed.iter().filter(|_| is_name) {
-                let refers = |at: &&String| {
-                    ["/targetPort", "/port"].iter().any(|end| at.ends_with(end))
-                        || at.contains("/selector/")
-                };
-                let same = other
-                    .places
-                    .keys()
-                    .filter(refers)
-                    .filter(|at| other.at(at) == object.at(&refusal.pointer));
-                edits.extend(same.map(|at| Edit::set(other, at, value.clone())));
+            let is_port_or_label = pointer.contains("/ports/") || is_label(pointer);
+            if value.is_string() && is_port_or_label {
+                edits.extend(update_references(&objects, object.at(pointer), &value));
             }
-            edits.push(Edit::set(object, &refusal.pointer, value));
+            edits.push(Edit::set(object, pointer, value));
         }
     }
     Some(edits)
 }
 
-/// The nearest value that the API server takes.
-fn accepted(object: &Object, refusal: &Refusal) -> Option<Value> {
-    let (at, value) = (&refusal.pointer, object.at(&refusal.pointer)?);
-    let Some(text) = value.as_str() else {
-        return (at.ends_with("/value") || at.contains("abels/") || at.contains("/args/"))
-            .then(|| value.to_string().into());
-    };
-    let tidy = |allowed: &str, longest| {
-        let words = text
-            .split(|letter: char| !letter.is_ascii_alphanumeric() && !allowed.contains(letter))
-            .filter(|word| !word.is_empty());
-        let joined: String = words.collect::<Vec<_>>().join("-").chars().take(longest).collect();
-        joined.trim_matches(|letter: char| !letter.is_ascii_alphanumeric()).to_owned()
-    };
-    if let Some((_, supported)) = refusal.reason.split_once("supported values: ") {
-        return supported
-            .split('"')
-            .skip(1)
-            .step_by(2)
-            .min_by_key(|name| strsim::levenshtein(name, text))
-            .map(Into::into);
+/// Returns the edits that change each reference to a port or a label from `old` to `new`.
+fn update_references(objects: &[&Object], old: Option<&Value>, new: &Value) -> Vec<Edit> {
+    let mut edits = Vec::new();
+    for object in objects {
+        for pointer in object.places.keys() {
+            let refers_to_port = pointer.ends_with("/targetPort") || pointer.ends_with("/port");
+            let is_reference = refers_to_port || pointer.contains("/selector/");
+            if is_reference && object.at(pointer) == old {
+                edits.push(Edit::set(object, pointer, new.clone()));
+            }
+        }
     }
-    if at.contains("abels/") || at.contains("/selector/") {
-        return Some(tidy("._", LONGEST_LABEL).into());
-    }
-    let is_port_name =
-        at.contains("/ports/") && (at.ends_with("/name") || at.ends_with("/targetPort"));
-    text.parse::<i64>()
-        .ok()
-        .map(Into::into)
-        .or_else(|| is_port_name.then(|| tidy("", LONGEST_PORT_NAME).to_lowercase().into()))
+    edits
 }
 
-/// The error for manifests that build only in a repaired copy.
+/// Whether a JSON pointer leads into `labels` or `matchLabels`.
+fn is_label(pointer: &str) -> bool {
+    pointer.contains("abels/")
+}
+
+/// Returns the nearest value that the API server takes, or `None` if no such value is known.
+fn nearest_valid_value(object: &Object, refusal: &Refusal) -> Option<Value> {
+    let pointer = &refusal.pointer;
+    let value = object.at(pointer)?;
+    let Some(text) = value.as_str() else {
+        let must_be_string =
+            pointer.ends_with("/value") || is_label(pointer) || pointer.contains("/args/");
+        return must_be_string.then(|| value.to_string().into());
+    };
+
+    if let Some((_, supported)) = refusal.reason.split_once("supported values: ") {
+        // Every second part is between quotes.
+        let choices = supported.split('"').skip(1).step_by(2);
+        return choices.min_by_key(|choice| strsim::levenshtein(choice, text)).map(Into::into);
+    }
+    if is_label(pointer) || pointer.contains("/selector/") {
+        return Some(sanitize_name(text, "._", LONGEST_LABEL).into());
+    }
+    if let Ok(number) = text.parse::<i64>() {
+        return Some(number.into());
+    }
+
+    let is_port_name = pointer.contains("/ports/")
+        && (pointer.ends_with("/name") || pointer.ends_with("/targetPort"));
+    is_port_name.then(|| sanitize_name(text, "", LONGEST_PORT_NAME).to_lowercase().into())
+}
+
+/// Makes a name of at most `max_length` characters that begins and ends with a letter or a digit.
+/// Each run of other characters becomes a `-`, except for the `allowed` ones.
+fn sanitize_name(text: &str, allowed: &str, max_length: usize) -> String {
+    let words: Vec<&str> = text
+        .split(|letter: char| !letter.is_ascii_alphanumeric() && !allowed.contains(letter))
+        .filter(|word| !word.is_empty())
+        .collect();
+    let shortened: String = words.join("-").chars().take(max_length).collect();
+    shortened.trim_matches(|letter: char| !letter.is_ascii_alphanumeric()).to_owned()
+}
+
+/// Returns the finding for manifests that build only in a repaired copy.
 pub(crate) fn repaired_build(
     BuildRepair { error, place, change, risk, .. }: &BuildRepair,
 ) -> Finding {
-    let fix = Fix::advice(
-        risk.map_or_else(|| change.clone(), |risk| format!("{change} {risk}")),
-        risk.is_none(),
-    );
-    repaired_in_copy(Finding {
-        fix: Some(fix),
-        ..super::failed_start(place.file.display().to_string(), error.clone(), Some(place.clone()))
-    })
+    let advice = match risk {
+        Some(risk) => format!("{change} {risk}"),
+        None => change.clone(),
+    };
+    let fix = Fix::advice(advice, risk.is_none());
+
+    let subject = place.file.display().to_string();
+    let finding = super::failed_start(subject, error.clone(), Some(place.clone()));
+    repaired_in_copy(Finding { fix: Some(fix), ..finding })
 }
 
-/// The same error, after which the run goes on with a repaired copy.
+/// Adds to a finding that the run went on with a repaired copy of the manifests.
 pub(crate) fn repaired_in_copy(error: Finding) -> Finding {
     let text = format!(
         "{}. The other results are from a repaired copy; your files are unchanged.",

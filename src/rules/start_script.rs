@@ -1,4 +1,8 @@
 //! Writes the shell lines with which a Redis takes its role from the Sentinels at each start.
+//!
+//! Without them, a restarted Redis takes the role in its config, which may be out of date after a
+//! failover. The script is one loop of three parts: [`ASK_SENTINELS`], the lines of
+//! [`choose_role`], and [`WAIT_FOR_FAILOVER`]. Words such as `@PORT@` are placeholders.
 
 use crate::{
     manifest::{Edit, roles::Sentinel},
@@ -6,15 +10,17 @@ use crate::{
     verdicts::finding::Finding,
 };
 
-/// What the script does. Asking alone is not enough: until a failover ends, the Sentinels name the
-/// master that is gone.
+/// The advice that describes the script to the user. Asking once is not enough: until a failover
+/// ends, the Sentinels name the master that is gone.
 pub(crate) const ADVICE: &str = "At each start, ask the Sentinels for the master. Follow it once \
                                  it answers: until their failover ends they name the old address, \
                                  so ask again. `redis-conformance fix` tries such a script.";
 
-/// The epoch is read before the address, and so are the replicas: a failover that ends between two
-/// questions then costs one more round.
-const ASK: &str = r#"# Follow the master of the latest failover. A Sentinel that has just started may name an earlier one.
+/// Opens the loop, and asks each Sentinel for the master.
+///
+/// The epoch and the replicas are read before the address. A failover that ends between two
+/// queries then only costs one more round.
+const ASK_SENTINELS: &str = r#"# Follow the master of the latest failover. A Sentinel that has just started may name an earlier one.
 ask_sentinel() { timeout 1 redis-cli -h $sentinel -p @PORT@ sentinel "$@" 2>/dev/null || true; }
 current= latest=0 successors= failover=
 for attempt in $(seq @SECONDS@); do
@@ -30,37 +36,44 @@ for attempt in $(seq @SECONDS@); do
     [ -z "$named" ] || current=$named latest=$epoch
   done"#;
 
-/// A round without answers changes nothing. The time is the Sentinels', so it goes on if a probe
-/// restarts the container.
-const WAIT: &str = r#"  # That master is down. Let the Sentinels promote a replica that is up and has been in sync: it may have newer data.
+/// Closes the loop, and repeats it while the Sentinels may still promote a replica.
+///
+/// A round without answers changes nothing. The Sentinels measure the waiting time, so it keeps
+/// running if a probe restarts the container.
+const WAIT_FOR_FAILOVER: &str = r#"  # That master is down. Let the Sentinels promote a replica that is up and has been in sync: it may have newer data.
   [ -z "$replicas" ] || successors=$(echo "$replicas" | sed -n '/^flags$/{n;h;}; /^master-link-down-time$/{n;H;}; /^slave-priority$/{n;/^0$/d;g;/-/d;/down/d;/disconnected/d;p;}')
   [ -n "$successors" ] && [ $silent_ms -lt @SECONDS@000 ] || break
   echo "Waiting for the Sentinels to replace $current"
   sleep 1
 done"#;
 
-/// How long a Sentinel does nothing after it was held up, for example by DNS.
+/// How long a Sentinel stays in TILT mode and does nothing, after it stalled, for example on DNS.
 const TILT_MS: u64 = 30_000;
 
+/// Returns the edits that run the script before Redis starts. `None` if the manifests already have
+/// the script, or if it cannot be written for them.
 pub(super) fn follow_sentinels(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let server = &facts.redis.server;
     if facts.lines(server).iter().any(|(line, _)| line.starts_with("ask_sentinel()")) {
         return None;
     }
+
     let lines = script(facts)?;
-    let starts = facts.script_lines(server);
-    if starts.is_empty() {
+    let start_lines = facts.script_lines(server);
+    if start_lines.is_empty() {
+        // No script starts Redis yet, so its command is wrapped in one.
         return Some(vec![facts.wrap(server, &lines, "$role", Clone::clone)?]);
     }
+
     let mut edits = Vec::new();
-    for (line, place) in starts {
+    for (line, place) in start_lines {
         edits.push(facts.append(server, &line, &place, "${role:-}"));
         edits.push(Edit::Insert { place, lines: lines.clone() });
     }
     Some(edits)
 }
 
-/// It leaves options of Redis in `$role`.
+/// Returns the lines of the script. It leaves the options for Redis in `$role`.
 fn script(facts: &Facts<'_>) -> Option<Vec<String>> {
     let server = &facts.redis.server;
     let mut lines = Vec::new();
@@ -71,49 +84,63 @@ fn script(facts: &Facts<'_>) -> Option<Vec<String>> {
             server.port
         ));
     }
+
     // The first process of a container ignores a signal that it does not handle.
-    let is_replaced = facts.script_lines(server).iter().all(|(line, _)| line.contains("exec "));
-    if is_replaced && !facts.may_run(server, |command| command.program() == "trap") {
+    let execs_redis = facts.script_lines(server).iter().all(|(line, _)| line.contains("exec "));
+    if execs_redis && !facts.may_run(server, |command| command.program() == "trap") {
         lines.push("trap exit TERM".to_owned());
     }
+
     let sentinel = *facts.sentinels().first()?;
-    lines.extend(filled_in(ASK, facts, sentinel)?.lines().map(str::to_owned));
+    lines.extend(fill_template(ASK_SENTINELS, facts, sentinel)?);
     lines.extend(choose_role(facts));
-    lines.extend(filled_in(WAIT, facts, sentinel)?.lines().map(str::to_owned));
+    lines.extend(fill_template(WAIT_FOR_FAILOVER, facts, sentinel)?);
     Some(lines)
 }
 
-fn filled_in(template: &str, facts: &Facts<'_>, sentinel: &Sentinel) -> Option<String> {
+/// Returns the lines of a template with its placeholders replaced.
+fn fill_template(template: &str, facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Vec<String>> {
     let server = &sentinel.server;
     let monitor = sentinel.monitors.first()?;
-    let pods: Option<Vec<String>> =
+    let pod_names: Option<Vec<String>> =
         (0..server.replicas?).map(|ordinal| facts.pod_name(server, ordinal)).collect();
-    let hosts = pods
-        .map(|pods| pods.join(" "))
-        .or_else(|| Some(server.services.first()?.key.name.clone()))?;
+    let hosts = match pod_names {
+        Some(names) => names.join(" "),
+        None => server.services.first()?.key.name.clone(),
+    };
+
     // Sentinels repeat a failed election after twice the failover timeout. Only a Redis without its
     // data waits for that.
     let retry_ms = if keeps_data(facts) { 0 } else { monitor.failover_timeout.saturating_mul(2) };
-    let longest_ms = retry_ms.saturating_add(monitor.down_after).saturating_add(TILT_MS);
+    let longest_wait_ms = retry_ms.saturating_add(monitor.down_after).saturating_add(TILT_MS);
+
+    // A master that resumes needs the other half to load its data and answer.
+    let margin_ms = monitor.down_after / 2;
+
     let text = template
         .replace("@PORT@", &server.port.to_string())
-        .replace("@SECONDS@", &(longest_ms / 1000).to_string());
-    // A master that resumes needs the other half to load its data and answer.
-    let text = text.replace("@MARGIN@", &(monitor.down_after / 2).to_string());
-    Some(text.replace("@HOSTS@", &hosts).replace("@NAME@", &monitor.name))
+        .replace("@SECONDS@", &(longest_wait_ms / 1000).to_string())
+        .replace("@MARGIN@", &margin_ms.to_string())
+        .replace("@HOSTS@", &hosts)
+        .replace("@NAME@", &monitor.name);
+    Some(text.lines().map(str::to_owned).collect())
 }
 
+/// Whether Redis has an append-only file on a persistent volume.
 fn keeps_data(facts: &Facts<'_>) -> bool {
     facts.is_persistent() && facts.persistence().is_some_and(|(append_only, _)| append_only)
 }
 
-/// Sets the role for the master in `$current`, and leaves the loop if Redis can start in it.
+/// Returns the lines that set the role, given the master's address in `$current`. They leave the
+/// loop if Redis can start in that role.
 fn choose_role(facts: &Facts<'_>) -> Vec<String> {
     let port = facts.redis.server.port;
     let keeps_data = keeps_data(facts);
+
     // A promoted replica that restarts without its data must not stay master: it would wipe the
     // others.
     let own_role = if keeps_data || !facts.redis.replicates { "--replicaof no one" } else { "" };
+
     // A master with its data resumes at once, unless the Sentinels may be about to replace it, or
     // would not see it return.
     let resume = if keeps_data && is_reachable_before_ready(facts) {
@@ -121,18 +148,19 @@ fn choose_role(facts: &Facts<'_>) -> Vec<String> {
     } else {
         ""
     };
+
     let follow = format!("role=\"--replicaof $current {port}\"");
     let answers = format!("timeout 1 redis-cli -h $current -p {port} ping >/dev/null 2>&1");
     let mut lines = vec![
         "  [ -n \"$current\" ] || break".to_owned(),
         format!("  case $current in $(hostname -i)|$HOSTNAME.*) role='{own_role}'{resume} ;;"),
     ];
-    match separate_master(facts) {
+    match master_in_other_workload(facts) {
         // Sentinels answer with an address, which is lost when the master's pod is replaced.
-        Some(first) => lines.extend([
+        Some(master) => lines.extend([
             "    # Keep the configured name, unless another Redis is master and answers."
                 .to_owned(),
-            format!("    *) role=; getent hosts {first} | grep -qwF $current && break"),
+            format!("    *) role=; getent hosts {master} | grep -qwF $current && break"),
             format!("       {answers} && {follow} && break ;;"),
         ]),
         None => lines.push(format!("    *) {follow}; {answers} && break ;;")),
@@ -149,10 +177,15 @@ fn is_reachable_before_ready(facts: &Facts<'_>) -> bool {
         || facts.value("readinessProbe").is_none()
 }
 
-/// The name by which these replicas follow a master of another workload.
-fn separate_master<'a>(facts: &Facts<'a>) -> Option<&'a str> {
+/// Returns the host in `replicaof`, if it leads to a master in another workload.
+fn master_in_other_workload<'a>(facts: &Facts<'a>) -> Option<&'a str> {
     let server = &facts.redis.server;
-    let host = server.config.setting("replicaof")?.values.first()?.split(' ').next()?;
-    (!server.is_behind(host) && facts.roles.redis.iter().any(|redis| redis.server.is_behind(host)))
-        .then_some(host)
+    let replicaof = server.config.setting("replicaof")?;
+    let host = replicaof.values.first()?.split(' ').next()?;
+    if server.is_behind(host) {
+        return None;
+    }
+
+    let leads_to_redis = facts.roles.redis.iter().any(|redis| redis.server.is_behind(host));
+    leads_to_redis.then_some(host)
 }

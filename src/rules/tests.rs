@@ -5,6 +5,7 @@ use crate::{
     manifest::{Index, ManifestSet, Roles, applications::Usage, pointer},
     survival::{
         Severity,
+        result::SymptomKind,
         view::{Problem, ProblemKind as Kind},
     },
 };

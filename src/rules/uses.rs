@@ -1,5 +1,8 @@
 //! Weighs findings by what a Redis is used for: a cache may lose its data, a queue and a store may
 //! not.
+//!
+//! The user may state the use in `redis-conformance.yaml`. Otherwise it is inferred from the
+//! clients and the settings, or it stays unknown.
 
 use crate::{
     manifest::{
@@ -19,7 +22,7 @@ use crate::{
         severity::Impact,
     },
     survival::{
-        Severity,
+        Event, Severity,
         events::{Fills, Needs},
         result::SymptomKind,
     },
@@ -31,10 +34,10 @@ use crate::{
 use std::{cmp::Reverse, collections::BTreeMap};
 
 /// The longest time between snapshots, in seconds, that counts as a chosen limit for the loss.
-const FREQUENT_SNAPSHOTS: u64 = 60;
+const FREQUENT_SNAPSHOT_SECONDS: u64 = 60;
 
-/// Sorts findings by how much they matter: by severity, then an open port, failing clients and lost
-/// data before the rest.
+/// Returns a sort key that puts the most important findings first: by severity, then an open port,
+/// failing clients and lost data before the rest.
 pub(crate) fn priority(finding: &Finding) -> impl Ord + use<> {
     let category = category(&finding.id);
     let topics = [
@@ -45,68 +48,84 @@ pub(crate) fn priority(finding: &Finding) -> impl Ord + use<> {
     Reverse((finding.severity, finding.accepted.is_none(), topics))
 }
 
-/// Whether the use or the files accept lost data.
+/// Whether lost data is acceptable for this Redis, judging by its use or else by its settings.
 pub(crate) fn tolerates_loss(usage: &Usage, redis: &Redis) -> bool {
-    usage.hides_findings
-        && (usage.development.is_some()
-            || usage.kind().map_or_else(|| saves_often(redis), |kind| kind == Use::Cache))
+    if !usage.hides_findings {
+        return false;
+    }
+    if usage.development.is_some() {
+        return true;
+    }
+    match usage.kind() {
+        Some(kind) => kind == Use::Cache,
+        None => saves_often(redis),
+    }
 }
 
 fn saves_often(redis: &Redis) -> bool {
     let is_frequent =
-        |&(seconds, changes): &(u64, u64)| seconds <= FREQUENT_SNAPSHOTS && changes <= 1;
+        |&(seconds, changes): &(u64, u64)| seconds <= FREQUENT_SNAPSHOT_SECONDS && changes <= 1;
     redis.data.volume.outlives_the_pod()
         && !redis.replicates
         && redis.server.config.saves().iter().any(is_frequent)
 }
 
-/// The use that the config file states. It names a Redis in every file, and is not meant for those
-/// for development.
-fn stated(usage: &Usage) -> Option<Use> {
-    usage.kind().filter(|_| usage.is_stated() && usage.development.is_none())
+/// Returns the use that the config file states, if any. Such an entry matches a Redis of that name
+/// in every manifest file, and is not meant for those for development.
+fn stated_use(usage: &Usage) -> Option<Use> {
+    if usage.is_stated() && usage.development.is_none() { usage.kind() } else { None }
 }
 
-/// The impact of a symptom. A loss is a failure at an event that the stated use must survive, and
-/// at a restore.
+/// Returns the impact of a symptom. A loss is a failure at an event that the stated use must
+/// survive, and at a restore.
 pub(super) fn impact(context: &Context<'_>) -> Impact {
     let impact = Impact::from(context.symptom.severity);
-    let is_loss =
-        matches!(context.symptom.kind, SymptomKind::Lost { .. } | SymptomKind::LostInFlight { .. });
-    if is_loss && stated(context.facts.usage) == Some(Use::Cache) {
+    let is_lost = matches!(context.symptom.kind, SymptomKind::Lost { .. });
+    let is_lost_in_flight = matches!(context.symptom.kind, SymptomKind::LostInFlight { .. });
+    let is_cache = stated_use(context.facts.usage) == Some(Use::Cache);
+    if is_cache && (is_lost || is_lost_in_flight) {
         return impact.min(Impact::Risk);
     }
-    let Some(event) = context
-        .observation
-        .event
-        .filter(|_| matches!(context.symptom.kind, SymptomKind::Lost { .. }))
-    else {
-        return impact;
-    };
-    let is_needed = match stated(context.facts.usage).filter(|_| !event.changes_manifests()) {
-        Some(Use::Store) => true,
-        Some(Use::Queue) => {
-            !event.spec().disruptive && !event.is_on_request()
-                || context.observation.filled(Fills::Memory)
-        }
-        _ => false,
-    };
-    if impact == Impact::Risk && (is_needed || event.spec().needs == Needs::Restore) {
+
+    let Some(event) = context.observation.event else { return impact };
+    if is_lost && impact == Impact::Risk && must_keep_data(context, event) {
         Impact::Failure
     } else {
         impact
     }
 }
 
+/// Whether this Redis must not lose data at the event.
+fn must_keep_data(context: &Context<'_>, event: Event) -> bool {
+    if event.spec().needs == Needs::Restore {
+        return true;
+    }
+    if event.changes_manifests() {
+        return false;
+    }
+    match stated_use(context.facts.usage) {
+        Some(Use::Store) => true,
+        Some(Use::Queue) => {
+            let is_routine = !event.spec().disruptive && !event.is_on_request();
+            is_routine || context.observation.filled(Fills::Memory)
+        }
+        _ => false,
+    }
+}
+
+/// Adjusts the impact and the advice of a draft to the use of its Redis.
 pub(super) fn weigh(facts: &Facts<'_>, draft: &mut Draft) {
     let usage = facts.usage;
     if draft.category == Category::NoAppendOnlyFile {
-        spare_restore(usage, &mut draft.finding);
+        keep_restore_working(usage, &mut draft.finding);
     }
+
     match &usage.purpose {
-        Some(purpose) if is_need(purpose.kind, draft) => name_need(usage, purpose, draft),
+        Some(purpose) if matters_for(purpose.kind, draft) => explain_need(usage, purpose, draft),
         None if usage.hides_findings && draft.impact <= Impact::Risk => ask_for_use(facts, draft),
         _ => {}
     }
+
     if usage.hides_findings && is_harmless(facts, draft) {
         // Two masters give clients different answers, whatever the use.
         let had_two_masters =
@@ -115,7 +134,8 @@ pub(super) fn weigh(facts: &Facts<'_>, draft: &mut Draft) {
     }
 }
 
-fn is_need(kind: Use, draft: &Draft) -> bool {
+/// Whether the draft reports the lack of something that this use needs.
+fn matters_for(kind: Use, draft: &Draft) -> bool {
     if kind == Use::Cache {
         draft.category == Category::CacheNeed
     } else {
@@ -123,72 +143,83 @@ fn is_need(kind: Use, draft: &Draft) -> bool {
     }
 }
 
-/// Says which use needs what is missing.
-fn name_need(usage: &Usage, purpose: &Purpose, draft: &mut Draft) {
-    let (is_cache, is_observed) =
-        (purpose.kind == Use::Cache, draft.finding.basis == Basis::Observed);
+/// Raises the impact of a draft that matters for the use, and names that use in the finding.
+fn explain_need(usage: &Usage, purpose: &Purpose, draft: &mut Draft) {
+    let is_cache = purpose.kind == Use::Cache;
+    let is_observed = draft.finding.basis == Basis::Observed;
+
     // The event decides the impact of an observed loss.
-    if stated(usage).is_some() && (is_cache || !is_observed) {
+    if stated_use(usage).is_some() && (is_cache || !is_observed) {
         draft.raise(Impact::Failure, Source::Written);
     }
     if draft.impact == Impact::Risk {
         draft.raise(Impact::Risk, purpose.source());
     }
+
     if purpose.kind == Use::Queue && draft.category.is_loss() {
-        draft.finding.text.push_str(if is_observed {
-            " Queued jobs are lost."
-        } else {
-            " Queued jobs would be lost."
-        });
+        let consequence =
+            if is_observed { " Queued jobs are lost." } else { " Queued jobs would be lost." };
+        draft.finding.text.push_str(consequence);
     }
     if is_cache || purpose.origin != Origin::Settings {
         draft.finding.evidence.push(format!("Redis is used as {purpose}"));
     }
 }
 
-/// Whether nothing shows that it matters for this Redis.
+/// Whether nothing shows that the draft matters for this Redis.
 fn is_harmless(facts: &Facts<'_>, draft: &Draft) -> bool {
-    let (usage, is_of_data) =
-        (facts.usage, draft.category.is_loss_or_eviction() || draft.category == Category::DataRisk);
-    match (draft.impact, usage.kind()) {
-        (Impact::Unknown, _) => false,
-        (Impact::Risk, _)
-            if draft.category == Category::DataLeftBehind && stated(usage) == Some(Use::Cache) =>
-        {
-            true
-        }
-        // The manifests set out to keep the data, which only the user can take back.
-        (Impact::Failure, kind) => is_of_data && kind == Some(Use::Cache) && usage.is_stated(),
-        _ if usage.development == Some(Development::Named) => true,
-        _ if usage.development.is_some() => {
-            is_of_data
-                || draft.category == Category::CacheNeed
-                || draft.is(&too_few_sentinels::RULE)
-        }
-        (_, Some(kind)) => is_of_data && kind == Use::Cache,
-        (_, None) => draft.category.is_loss() && !tries_to_keep_data(facts, draft),
+    let usage = facts.usage;
+    let is_about_data =
+        draft.category.is_loss_or_eviction() || draft.category == Category::DataRisk;
+    let is_about_cached_data = is_about_data && usage.kind() == Some(Use::Cache);
+    let is_cache_left_behind =
+        draft.category == Category::DataLeftBehind && stated_use(usage) == Some(Use::Cache);
+
+    match draft.impact {
+        Impact::Unknown => return false,
+        // The manifests set out to keep the data. Only the user can say that it may be lost.
+        Impact::Failure => return is_about_cached_data && usage.is_stated(),
+        Impact::Risk if is_cache_left_behind => return true,
+        Impact::Risk | Impact::Hint => {}
+    }
+
+    if usage.development == Some(Development::Named) {
+        true
+    } else if usage.development.is_some() {
+        is_about_data || draft.category == Category::CacheNeed || draft.is(&too_few_sentinels::RULE)
+    } else if usage.kind().is_some() {
+        is_about_cached_data
+    } else {
+        draft.category.is_loss() && !tries_to_keep_data(facts, draft)
     }
 }
 
 /// Whether the manifests have a setting or a volume that this loss makes useless.
 fn tries_to_keep_data(facts: &Facts<'_>, loss: &Draft) -> bool {
     let server = &facts.redis.server;
-    let has_volume =
-        || facts.redis.data.volume.outlives_the_pod() || facts.meant_claim(server).is_some();
+
     // An image's default has the location of the image.
-    let image =
+    let image_place =
         facts.object().map(|object| object.place_of(&format!("{}/image", server.id.pointer)));
-    let is_default = !server.id.image.is_official()
-        && server.config.setting("appendonly").map(|setting| &setting.place) == image.as_ref();
-    server.config.is_on("appendonly", false) && !is_default
-        || facts.may_set(server, &["appendonly yes"])
-        || !loss.is(&snapshot_only::RULE) && has_volume()
+    let setting_place = server.config.setting("appendonly").map(|setting| &setting.place);
+    let is_image_default = !server.id.image.is_official() && setting_place == image_place.as_ref();
+    let turns_append_only_on = server.config.is_on("appendonly", false) && !is_image_default;
+    if turns_append_only_on || facts.may_set(server, &["appendonly yes"]) {
+        return true;
+    }
+
+    if loss.is(&snapshot_only::RULE) {
+        return false;
+    }
+    facts.redis.data.volume.outlives_the_pod() || facts.meant_claim(server).is_some()
 }
 
-/// With the append-only file on, Redis would ignore the backup that the manifests restore.
-fn spare_restore(usage: &Usage, finding: &mut Finding) {
-    if let Some((restore, fix)) =
-        usage.restore.as_ref().filter(|restore| !restore.converts).zip(finding.fix.as_mut())
+/// Replaces the advice to turn the append-only file on if the manifests restore a backup, which
+/// Redis would then ignore.
+fn keep_restore_working(usage: &Usage, finding: &mut Finding) {
+    if let Some(restore) = &usage.restore
+        && !restore.converts
+        && let Some(fix) = &mut finding.fix
     {
         fix.text = format!(
             "Save more often, such as with `save 60 1`. Keep `appendonly` off: with it, Redis \
@@ -199,13 +230,11 @@ fn spare_restore(usage: &Usage, finding: &mut Finding) {
     }
 }
 
-/// The advice for a cache and for a store differs.
+/// Asks the user to state the use, where the advice differs between a cache and a store.
 fn ask_for_use(facts: &Facts<'_>, draft: &mut Draft) {
-    let (name, depends) = (
-        &facts.redis.server.id.workload.name,
-        draft.category.is_loss() || draft.is(&memory_unbounded::RULE),
-    );
-    if let Some(fix) = draft.finding.fix.as_mut().filter(|_| depends) {
+    let name = &facts.redis.server.id.workload.name;
+    let depends_on_use = draft.category.is_loss() || draft.is(&memory_unbounded::RULE);
+    if depends_on_use && let Some(fix) = &mut draft.finding.fix {
         fix.text.push_str(&format!(
             " For advice that suits this Redis, state its use in redis-conformance.yaml: `uses: \
              {{{name}: cache}}`, `queue` or `store`."
@@ -213,41 +242,44 @@ fn ask_for_use(facts: &Facts<'_>, draft: &mut Draft) {
     }
 }
 
-/// A Redis of unknown use gets one finding for its losses: that of the volume, without which the
-/// append-only file keeps little.
+/// Gives each Redis of unknown use one finding for its losses. The finding about the volume is the
+/// one that stays, because the append-only file keeps little without a volume.
 pub(crate) fn fold_losses(verdict: &mut Verdict) {
-    let mut by_redis = BTreeMap::<_, Vec<&mut Finding>>::new();
+    let loss_ids = [data_on_temporary_volume::RULE.id, snapshot_only::RULE.id];
+    let mut losses_by_redis = BTreeMap::<_, Vec<&mut Finding>>::new();
     for scenario in &mut verdict.scenarios {
-        let Some(survival) =
-            scenario.survival.as_mut().filter(|survival| survival.details.purpose.is_none())
-        else {
+        let Some(survival) = scenario.survival.as_mut() else { continue };
+        if survival.details.purpose.is_some() {
             continue;
-        };
-        let losses = survival.details.findings.iter_mut().filter(|finding| {
-            [data_on_temporary_volume::RULE.id, snapshot_only::RULE.id]
-                .contains(&finding.id.as_str())
-        });
-        by_redis
-            .entry((&scenario.system, &survival.redis, &survival.container))
-            .or_default()
-            .extend(losses);
-    }
-    for losses in by_redis
-        .into_values()
-        .filter(|losses| losses.iter().all(|loss| loss.severity == Severity::Warning))
-    {
-        let (at_a_kill, of_volume): (Vec<_>, Vec<_>) =
-            losses.iter().partition(|loss| loss.id == snapshot_only::RULE.id);
-        let Some(mut folded) =
-            at_a_kill.first().and(of_volume.first()).map(|loss| Finding::clone(loss))
-        else {
-            continue;
-        };
-        folded.text.push_str(
-            " A kill loses the writes since the last snapshot, because appendonly is off.",
-        );
-        for loss in losses {
-            *loss = Finding { events: loss.events.clone(), ..folded.clone() };
         }
+        let redis = (&scenario.system, &survival.redis, &survival.container);
+        let findings = survival.details.findings.iter_mut();
+        let losses = findings.filter(|finding| loss_ids.contains(&finding.id.as_str()));
+        losses_by_redis.entry(redis).or_default().extend(losses);
+    }
+
+    for losses in losses_by_redis.into_values() {
+        fold_into_volume_finding(losses);
+    }
+}
+
+/// Replaces each loss of one Redis by the finding about its volume. Does nothing unless the Redis
+/// has both kinds of loss, and all of them are warnings.
+fn fold_into_volume_finding(losses: Vec<&mut Finding>) {
+    let are_all_warnings = losses.iter().all(|loss| loss.severity == Severity::Warning);
+    let has_loss_at_kill = losses.iter().any(|loss| loss.id == snapshot_only::RULE.id);
+    if !are_all_warnings || !has_loss_at_kill {
+        return;
+    }
+    let Some(volume_loss) = losses.iter().find(|loss| loss.id != snapshot_only::RULE.id) else {
+        return;
+    };
+
+    let mut folded = Finding::clone(volume_loss);
+    folded
+        .text
+        .push_str(" A kill loses the writes since the last snapshot, because appendonly is off.");
+    for loss in losses {
+        *loss = Finding { events: loss.events.clone(), ..folded.clone() };
     }
 }

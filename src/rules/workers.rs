@@ -1,7 +1,9 @@
-//! The findings about workloads that do not listen again, or could not be tested.
+//! Reports workers that do not listen again after a fault, or that could not be tested.
+//!
+//! A worker is a workload that listens to Redis: it blocks on a queue or subscribes to a channel.
 
 use crate::{
-    manifest::{Source, Workload},
+    manifest::{ObjectKey, Place, Source, Workload},
     rules::{Facts, Rule, draft::Draft, explanation::Explanation, severity::Impact},
     survival::{
         Event,
@@ -21,6 +23,7 @@ const STUCK: Rule = Rule {
           exit when it loses Redis.",
     ..Rule::UNKNOWN
 };
+
 const HALF_OPEN: Rule = Rule {
     id: "worker-waits-on-dead-connection",
     title: "A worker keeps waiting on a dead connection",
@@ -30,6 +33,7 @@ const HALF_OPEN: Rule = Rule {
           options), or a read timeout above its blocking time (ioredis: `socketTimeout`).",
     ..Rule::UNKNOWN
 };
+
 const UNTESTED: Rule = Rule {
     id: rule_ids::WORKER_NOT_TESTED,
     title: "A worker could not be tested",
@@ -39,45 +43,35 @@ const UNTESTED: Rule = Rule {
           test this one with a real job.",
     ..Rule::UNKNOWN
 };
+
 pub(super) const RULES: &[Rule] = &[STUCK, HALF_OPEN, UNTESTED];
 
-/// `None` if the workload listens again.
+/// Returns the finding about one worker, or `None` if the worker listens again.
 pub(crate) fn of_worker(
     facts: &Facts<'_>,
     observation: &Observation,
     listener: &Listener,
 ) -> Option<Finding> {
-    let (listening, key) = (observation.listening.as_ref()?, listener.key());
+    let listening = observation.listening.as_ref()?;
+    let key = listener.key();
     let (rule, mut explanation) = match listening.check(listener) {
         Listens::Again { .. } => return None,
-        Listens::NoWorker { reason } | Listens::NotTested { reason } => (
-            &UNTESTED,
-            Explanation {
-                why: format!("{key} was not tested: {reason}"),
-                impact: Impact::Unknown,
-                ..Explanation::default()
-            },
-        ),
-        Listens::Exits { exit_code } => {
-            let why = format!(
-                "{key} never listens again: it exits with code {exit_code} when it loses Redis, \
-                 and nothing restarts it"
-            );
-            let fix = if facts.is_compose(&facts.redis.server) {
-                "Set `restart: unless-stopped`."
-            } else {
-                "Set `restartPolicy: Always`."
-            };
-            (&STUCK, Explanation { why, ..Explanation::default() }.fix(fix).fails(Source::Observed))
+        Listens::NoWorker { reason } | Listens::NotTested { reason } => {
+            let why = format!("{key} was not tested: {reason}");
+            (&UNTESTED, Explanation { why, impact: Impact::Unknown, ..Explanation::default() })
         }
+        Listens::Exits { exit_code } => (&STUCK, explain_exit(facts, &key, exit_code)),
         Listens::Never => {
             let has_reconnected = listener.restarts() > 0 || listener.wrong_database.is_some();
             let is_half_open = observation.event == Some(Event::NodeLost)
                 && listening.errors_of(listener).is_empty()
                 && !has_reconnected;
-            (if is_half_open { &HALF_OPEN } else { &STUCK }, stuck(listening, listener))
+            let rule = if is_half_open { &HALF_OPEN } else { &STUCK };
+            (rule, explain_stuck(listening, listener))
         }
     };
+
+    // If the run deleted files that a volume would have kept, the failure rests on an assumption.
     let keeps_data = observation
         .shards
         .iter()
@@ -87,54 +81,77 @@ pub(crate) fn of_worker(
             "Redis loses its data one day, although its volume keeps it at a restart",
         ));
     }
+
     explanation.evidence.extend(listener.log.iter().map(|line| format!("its log: {line}")));
-    let main = facts
-        .set
-        .get(&key)
-        .and_then(Workload::of)
-        .and_then(|workload| workload.containers().find(|container| !container.init));
-    let place = main.map(|main| main.workload.object.place_of(&format!("{}/image", main.pointer)));
-    let mut finding =
-        Draft::new(rule, Explanation { subject: key.to_string(), place, ..explanation }).finish();
+    explanation.subject = key.to_string();
+    explanation.place = place_of_image(facts, &key);
+    let mut finding = Draft::new(rule, explanation).finish();
     facts.reword(&mut finding);
     Some(finding)
 }
 
-fn stuck(listening: &Listening, listener: &Listener) -> Explanation {
-    let end = listener.after.last().copied().unwrap_or_default();
-    let (key, before, after) =
-        (listener.key(), usual_level(&listener.before), usual_level(&listener.after));
+/// Returns the location of the image of the workload's first container that is no init container.
+fn place_of_image(facts: &Facts<'_>, key: &ObjectKey) -> Option<Place> {
+    let workload = Workload::of(facts.set.get(key)?)?;
+    let container = workload.containers().find(|container| !container.init)?;
+    Some(workload.object.place_of(&format!("{}/image", container.pointer)))
+}
+
+/// Explains a worker that exited and was not restarted.
+fn explain_exit(facts: &Facts<'_>, key: &ObjectKey, exit_code: i32) -> Explanation {
+    let why = format!(
+        "{key} never listens again: it exits with code {exit_code} when it loses Redis, and \
+         nothing restarts it"
+    );
+    let fix = if facts.is_compose(&facts.redis.server) {
+        "Set `restart: unless-stopped`."
+    } else {
+        "Set `restartPolicy: Always`."
+    };
+    Explanation { why, ..Explanation::default() }.fix(fix).fails(Source::Observed)
+}
+
+/// Explains a worker that still did not listen when the run stopped watching it.
+fn explain_stuck(listening: &Listening, listener: &Listener) -> Explanation {
+    let last_sample = listener.after.last().copied().unwrap_or_default();
+    let key = listener.key();
+    let before = usual_level(&listener.before);
+    let after = usual_level(&listener.after);
     let why = format!(
         "{key} never listens again. It had {before} before the fault. {} s after Redis recovered \
          it has {after}",
-        end.at_ms / 1000
+        last_sample.at_ms / 1000
     );
-    let since = match &listener.trouble {
-        Some(trouble) if end.pods < Pods::Running => trouble.clone(),
-        _ if end.connections == 0 => "it runs and has no connection to Redis".to_owned(),
+
+    let state = match &listener.trouble {
+        Some(trouble) if last_sample.pods < Pods::Running => trouble.clone(),
+        _ if last_sample.connections == 0 => "it runs and has no connection to Redis".to_owned(),
         _ => {
             format!("it runs and is connected; its last commands: {}", listener.commands.join(", "))
         }
     };
-    let counts = listening.errors_of(listener);
-    let errors = counts.iter().map(|(code, count)| {
-        format!("Redis counts {count} {code} among its replies to all clients")
-    });
-    let fix = if counts.contains_key("NOGROUP") {
+    let mut evidence = vec![state];
+    if let Some(database) = listener.wrong_database {
+        evidence
+            .push(format!("it asks for jobs in database {database}, which it did not use before"));
+    }
+    let error_counts = listening.errors_of(listener);
+    for (code, count) in &error_counts {
+        evidence.push(format!("Redis counts {count} {code} among its replies to all clients"));
+    }
+
+    let fix = if error_counts.contains_key("NOGROUP") {
         Some("Create the group again at NOGROUP: `XGROUP CREATE … MKSTREAM`.")
-    } else {
-        counts.contains_key("READONLY").then_some(
+    } else if error_counts.contains_key("READONLY") {
+        Some(
             "Let it look up the master again at READONLY and at each reconnect, as Sentinel \
              clients do.",
         )
+    } else if listener.wrong_database.is_some() {
+        Some("Name the database in the address of its client: a new connection forgets `SELECT`.")
+    } else {
+        None
     };
-    let astray = listener.wrong_database.map(|database| {
-        format!("it asks for jobs in database {database}, which it did not use before")
-    });
-    let fix = fix.or(astray.as_ref().map(
-        |_| "Name the database in the address of its client: a new connection forgets `SELECT`.",
-    ));
-    let evidence = [since].into_iter().chain(astray).chain(errors).collect();
     Explanation { why, evidence, fix: fix.map(str::to_owned), ..Explanation::default() }
         .fails(Source::Observed)
 }

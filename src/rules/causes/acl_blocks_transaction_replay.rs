@@ -19,15 +19,14 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.restarted_shard()?;
-    let line = context.new_log()?.find(Logged::ReplayDenied)?;
-    let place = context
-        .facts
-        .mention(context.server(), &["user default"])
-        .or_else(|| context.setting("aclfile"));
+    let denial = context.new_log()?.find(Logged::ReplayDenied)?;
+
+    let default_user_line = context.facts.mention(context.server(), &["user default"]);
+    let place = default_user_line.or_else(|| context.setting("aclfile"));
     let mut explanation = context.explain(
         "the default user may not run the transactions in the append-only file, so Redis skipped \
          them",
     );
-    explanation.evidence.push(line.to_owned());
+    explanation.evidence.push(denial.to_owned());
     Some(explanation.at(place))
 }

@@ -16,19 +16,19 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let (old, new) = context.upgraded_shard()?;
-    if !old.persistence.append_only
-        || new.persistence.append_only
-        || context.old_log().and_then(logs::final_save).is_some()
-    {
+    let is_turned_off = old.persistence.append_only && !new.persistence.append_only;
+    if !is_turned_off {
         return None;
     }
+    let saved_at_shutdown = context.old_log().and_then(logs::final_save).is_some();
+    if saved_at_shutdown {
+        return None;
+    }
+
     let why = "the change turns off appendonly, so Redis ignores the append-only file, and the \
                old Redis saved no snapshot";
     let server = context.new_server();
-    Some(
-        context.explain(why).at(context
-            .facts
-            .setting_or_mention(server, "appendonly")
-            .or_else(|| context.facts.field(server, "args"))),
-    )
+    let setting = context.facts.setting_or_mention(server, "appendonly");
+    let place = setting.or_else(|| context.facts.field(server, "args"));
+    Some(context.explain(why).at(place))
 }

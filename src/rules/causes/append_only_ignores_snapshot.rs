@@ -27,19 +27,23 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if context.observation.event?.spec().needs == Needs::Restore {
+    let is_restore = context.observation.event?.spec().needs == Needs::Restore;
+    if is_restore {
         let shard = context.shard()?;
-        return ignores_backup(
-            context.facts,
-            shard.persistence.append_only,
-            shard.config.get("dbfilename").map_or("dump.rdb", String::as_str),
-        );
+        let snapshot_name = shard.config.get("dbfilename").map_or("dump.rdb", String::as_str);
+        return explain_ignored_backup(context.facts, shard.persistence.append_only, snapshot_name);
     }
+
     let (old, new) = context.upgraded_shard()?;
-    if old.persistence.append_only || !new.persistence.append_only {
+    let is_turned_on = !old.persistence.append_only && new.persistence.append_only;
+    if !is_turned_on {
         return None;
     }
-    let log = context.new_log().filter(|log| !log.has(Logged::SnapshotLoaded))?;
+    let log = context.new_log()?;
+    if log.has(Logged::SnapshotLoaded) {
+        return None;
+    }
+
     let why = "Redis started empty: the change turns on appendonly, so it ignores the snapshot \
                unless `CONFIG SET appendonly yes` has run before";
     let place = context.facts.setting_or_mention(context.new_server(), "appendonly");
@@ -47,35 +51,38 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    ignores_backup(facts, facts.persistence()?.0, facts.known("dbfilename", "dump.rdb")?)
-        .map(|explanation| explanation.fails(facts.start_source()))
+    let (append_only, _) = facts.persistence()?;
+    let snapshot_name = facts.known("dbfilename", "dump.rdb")?;
+    let explanation = explain_ignored_backup(facts, append_only, snapshot_name)?;
+    Some(explanation.fails(facts.start_source()))
 }
 
-fn ignores_backup(facts: &Facts<'_>, append_only: bool, snapshot: &str) -> Option<Explanation> {
-    let restore = facts.usage.restore.as_ref().filter(|restore| !restore.converts)?;
-    let (setting, why, fix) = if append_only {
+/// Explains why a Redis with these settings does not load the snapshot that the manifests restore.
+/// Returns `None` if they restore none, or if Redis loads it.
+fn explain_ignored_backup(
+    facts: &Facts<'_>,
+    append_only: bool,
+    snapshot_name: &str,
+) -> Option<Explanation> {
+    let restore = facts.usage.restore.as_ref()?;
+    if restore.converts {
+        return None;
+    }
+
+    let (setting, reason, fix) = if append_only {
+        let reason = "appendonly is on, so it loads only the append-only file";
         let fix = "After the copy, let the restore start `redis-server --appendonly no`, run \
                    `CONFIG SET appendonly yes`, wait for the rewrite, and shut it down.";
-        (
-            "appendonly",
-            "appendonly is on, so it loads only the append-only file".to_owned(),
-            fix.to_owned(),
-        )
+        ("appendonly", reason.to_owned(), fix.to_owned())
+    } else if snapshot_name != restore.file {
+        let reason = format!("its dbfilename is {snapshot_name}");
+        let fix = format!("Restore the backup as {snapshot_name}.");
+        ("dbfilename", reason, fix)
     } else {
-        (snapshot != restore.file).then(|| {
-            (
-                "dbfilename",
-                format!("its dbfilename is {snapshot}"),
-                format!("Restore the backup as {snapshot}."),
-            )
-        })?
+        return None;
     };
-    let explanation = facts.warn_of(
-        setting,
-        format!("Redis ignores the {} that {} restores: {why}", restore.file, restore.by),
-    );
-    Some(Explanation {
-        evidence: vec![format!("the restore is at {}", restore.place)],
-        ..explanation.fix(fix)
-    })
+
+    let why = format!("Redis ignores the {} that {} restores: {reason}", restore.file, restore.by);
+    let evidence = vec![format!("the restore is at {}", restore.place)];
+    Some(Explanation { evidence, ..facts.warn_of(setting, why).fix(fix) })
 }

@@ -20,29 +20,28 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    unsynced(
-        context,
-        "everysec",
-        "appendfsync everysec loses the writes since the last sync at a power cut, up to 2 s",
-    )
+    let why = "appendfsync everysec loses the writes since the last sync at a power cut, up to 2 s";
+    unsynced(context, "everysec", why)
 }
 
-/// Explains a loss at a power cut that this policy accounts for.
+/// Explains writes that a power cut lost because they were not synced yet. Returns `None` unless
+/// `appendfsync` is set to `policy`.
 pub(super) fn unsynced(context: &Context<'_>, policy: &str, why: &str) -> Option<Explanation> {
-    let shard = context.shard().filter(|shard| {
-        shard.persistence.append_only
-            && matches!(context.symptom.kind, SymptomKind::LostInFlight { .. })
-    })?;
-    let dropped =
-        context.observation.capacity.as_ref()?.dropped_bytes.filter(|bytes| *bytes > 0)?;
-    if shard.config.get("appendfsync").map_or("everysec", String::as_str) != policy {
+    let shard = context.shard()?;
+    let is_lost_in_flight = matches!(context.symptom.kind, SymptomKind::LostInFlight { .. });
+    if !shard.persistence.append_only || !is_lost_in_flight {
         return None;
     }
+
+    let dropped_bytes = context.observation.capacity.as_ref()?.dropped_bytes?;
+    let actual_policy = shard.config.get("appendfsync").map_or("everysec", String::as_str);
+    if dropped_bytes == 0 || actual_policy != policy {
+        return None;
+    }
+
     let place = context.setting("appendfsync").or_else(|| context.setting("appendonly"));
-    Some(Explanation {
-        evidence: vec![format!("{dropped} bytes were not synced")],
-        ..context.explain(why).at(place)
-    })
+    let evidence = vec![format!("{dropped_bytes} bytes were not synced")];
+    Some(Explanation { evidence, ..context.explain(why).at(place) })
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

@@ -1,4 +1,4 @@
-//! Redis leaves syncing to the kernel.
+//! Redis does not sync its append-only file, and leaves that to the kernel.
 
 use crate::{
     manifest::Edit,
@@ -23,33 +23,30 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    super::appendfsync_everysec::unsynced(
-        context,
-        "no",
-        "appendfsync no never syncs, so a power cut loses up to 30 s of writes",
-    )
+    let why = "appendfsync no never syncs, so a power cut loses up to 30 s of writes";
+    super::appendfsync_everysec::unsynced(context, "no", why)
 }
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let config = &facts.redis.server.config;
-    let explanation = match config.value("appendfsync") {
-        _ if !config.is_on("appendonly", false) => return Vec::new(),
+    if !config.is_on("appendonly", false) {
+        return Vec::new();
+    }
+
+    match config.value("appendfsync") {
         Some("no") => {
-            facts.warn_of("appendfsync", "a power cut may lose 30 s of writes: appendfsync is no")
+            let why = "a power cut may lose 30 s of writes: appendfsync is no";
+            vec![facts.warn_of("appendfsync", why).of_event(Event::PowerCut)]
         }
         Some("always") if config.is_on("no-appendfsync-on-rewrite", false) => {
-            // No event contradicts this: the power is not cut during a save.
+            // No event can refute this, because none cuts the power during a save.
             let why = "a power cut during a save may lose writes in spite of appendfsync always: \
                        no-appendfsync-on-rewrite is on";
-            return vec![
-                facts
-                    .warn_of("no-appendfsync-on-rewrite", why)
-                    .fix("Set `no-appendfsync-on-rewrite no`."),
-            ];
+            let fix = "Set `no-appendfsync-on-rewrite no`.";
+            vec![facts.warn_of("no-appendfsync-on-rewrite", why).fix(fix)]
         }
-        _ => return Vec::new(),
-    };
-    vec![explanation.of_event(Event::PowerCut)]
+        _ => Vec::new(),
+    }
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

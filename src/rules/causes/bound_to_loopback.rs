@@ -3,7 +3,7 @@
 use crate::{
     base::assumption::{Assumption, Kind},
     manifest::{
-        Source,
+        Container, Source,
         compose::is_loopback,
         roles::{Server, Setting},
     },
@@ -24,24 +24,28 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context
-        .member()
-        .filter(|member| context.is_down() && matches!(member.state, State::Silent(_)))?;
+    let member = context.member()?;
+    let is_unreachable = context.is_down() && matches!(member.state, State::Silent(_));
+    if !is_unreachable {
+        return None;
+    }
+
     let explanation = explain(context.server())?;
-    Some(if has_local_clients(context.facts, context.server()) {
-        let text = "its own clients may reach it there, but the test client has another address";
-        explanation.rests_on(Source::assumed(
-            Assumption::hindering(Kind::Invented, "the test client", text),
-            "Test a copy with `bind 0.0.0.0`.",
-        ))
-    } else {
-        explanation
-    })
+    if !has_local_clients(context.facts, context.server()) {
+        return Some(explanation);
+    }
+
+    let text = "its own clients may reach it there, but the test client has another address";
+    let assumption = Assumption::hindering(Kind::Invented, "the test client", text);
+    Some(explanation.rests_on(Source::assumed(assumption, "Test a copy with `bind 0.0.0.0`.")))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let explanation = explain(server).filter(|_| !has_local_clients(facts, server))?;
+    let explanation = explain(server)?;
+    if has_local_clients(facts, server) {
+        return None;
+    }
     Some(explanation.fails(facts.start_source()))
 }
 
@@ -54,25 +58,39 @@ fn explain(server: &Server) -> Option<Explanation> {
     Some(Explanation::new(server, why).at(bind.place.clone()))
 }
 
-/// Its `bind`, if that is known to name only loopback addresses.
+/// Returns the server's `bind` setting, if it is known to list only loopback addresses.
 pub(crate) fn loopback_bind(server: &Server) -> Option<&Setting> {
-    let bind = server.config.setting("bind").filter(|_| server.config.unknown("bind").is_none())?;
+    let bind = server.config.setting("bind")?;
+    if server.config.unknown("bind").is_some() {
+        return None;
+    }
+
     let addresses: Vec<&str> =
         bind.values.iter().flat_map(|value| value.split_whitespace()).collect();
+    // A leading `-` marks an address that Redis skips if it is not available.
     let is_local = !addresses.is_empty()
         && addresses.iter().all(|address| is_loopback(address.trim_start_matches('-')));
     is_local.then_some(bind)
 }
 
-/// Whether a sidecar, the host or a socket may be the way to it.
+/// Whether clients may reach the server from a sidecar, from the host or through a Unix socket.
 fn has_local_clients(facts: &Facts<'_>, server: &Server) -> bool {
     let Some(workload) = facts.workload(server) else { return false };
-    let mut others = workload.containers().filter(|other| {
-        other.pointer != server.id.pointer && !other.image().base().contains("exporter")
-    });
-    others.any(|other| !other.init || other.json["restartPolicy"] == "Always")
-        || workload.object.shares_loopback()
-        || facts.field(server, "hostNetwork").is_some()
-        || server.config.setting("unixsocket").is_some()
-            && facts.usage.connections.iter().all(|connection| connection.dial.is_none())
+    if workload.containers().any(|container| may_be_client_sidecar(&container, server)) {
+        return true;
+    }
+    if workload.object.shares_loopback() || facts.field(server, "hostNetwork").is_some() {
+        return true;
+    }
+
+    let has_socket = server.config.setting("unixsocket").is_some();
+    has_socket && facts.usage.connections.iter().all(|connection| connection.dial.is_none())
+}
+
+/// Whether the container keeps running beside the server, and is not an exporter.
+fn may_be_client_sidecar(container: &Container<'_>, server: &Server) -> bool {
+    if container.pointer == server.id.pointer || container.image().base().contains("exporter") {
+        return false;
+    }
+    !container.init || container.json["restartPolicy"] == "Always"
 }

@@ -1,7 +1,7 @@
 //! A PodDisruptionBudget allows no eviction.
 
 use crate::{
-    manifest::{Workload, selector},
+    manifest::{Object, Workload, selector},
     rules::{Facts, Rule, explanation::Explanation},
 };
 
@@ -20,20 +20,24 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    facts.redis.budgets.iter().filter_map(|key| facts.set.get(key)).find_map(|budget| {
-        let (spec, selects) = (&budget.json["spec"], |labels| {
-            selector::matches(&budget.json["spec"]["selector"], labels)
-        });
-        let selected =
-            facts.set.candidates(budget).iter().filter(|workload| selects(workload.labels()));
-        let pods = selected.map(Workload::replicas).sum::<Option<u64>>()?;
-        let needs_all = spec["minAvailable"] == "100%"
-            || spec["minAvailable"].as_u64().is_some_and(|least| least >= pods);
-        let blocks = needs_all || spec["maxUnavailable"] == 0 || spec["maxUnavailable"] == "0%";
-        blocks.then(|| {
-            facts
-                .warn("a drain would never finish: the budget allows no eviction")
-                .about(budget, "/spec")
-        })
-    })
+    let mut budgets = facts.redis.budgets.iter().filter_map(|key| facts.set.get(key));
+    let budget = budgets.find(|budget| allows_no_eviction(facts, budget))?;
+
+    let why = "a drain would never finish: the budget allows no eviction";
+    Some(facts.warn(why).about(budget, "/spec"))
+}
+
+/// Whether the budget needs every pod that it selects. `false` if their number is not known.
+fn allows_no_eviction<'a>(facts: &Facts<'a>, budget: &'a Object) -> bool {
+    let spec = &budget.json["spec"];
+    let candidates = facts.set.candidates(budget);
+    let selected = candidates
+        .iter()
+        .filter(|workload| selector::matches(&spec["selector"], workload.labels()));
+    let Some(pods) = selected.map(Workload::replicas).sum::<Option<u64>>() else { return false };
+
+    let needs_all = spec["minAvailable"] == "100%"
+        || spec["minAvailable"].as_u64().is_some_and(|minimum| minimum >= pods);
+    let spares_none = spec["maxUnavailable"] == 0 || spec["maxUnavailable"] == "0%";
+    needs_all || spares_none
 }

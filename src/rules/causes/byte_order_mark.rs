@@ -19,10 +19,10 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-const MARK: &str = "\u{feff}";
+const BYTE_ORDER_MARK: &str = "\u{feff}";
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let crash = super::container_does_not_start::refused(context, MARK)?;
+    let crash = super::container_does_not_start::refused(context, BYTE_ORDER_MARK)?;
     Some(Explanation {
         why: "Redis does not start: its config file begins with a byte-order mark".into(),
         evidence: vec![crash.why],
@@ -31,22 +31,14 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let name = facts.redis.server.config.names().find(|name| name.starts_with(MARK))?;
-    Some(
-        facts
-            .warn_of(
-                name,
-                "Redis would refuse to start: its config file begins with a byte-order mark",
-            )
-            .fails(facts.start_source()),
-    )
+    let setting =
+        facts.redis.server.config.names().find(|name| name.starts_with(BYTE_ORDER_MARK))?;
+    let why = "Redis would refuse to start: its config file begins with a byte-order mark";
+    Some(facts.warn_of(setting, why).fails(facts.start_source()))
 }
 
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![Edit::replace(
-        &check(facts).and_then(|found| found.place).or_else(|| finding.place.clone())?,
-        "",
-        MARK,
-        "",
-    )])
+    let marked_line = check(facts).and_then(|explanation| explanation.place);
+    let place = marked_line.or_else(|| finding.place.clone())?;
+    Some(vec![Edit::replace(&place, "", BYTE_ORDER_MARK, "")])
 }

@@ -1,4 +1,4 @@
-//! One Redis that evicts serves as a cache and as a queue.
+//! One Redis with an eviction policy serves both as a cache and as a queue.
 
 use super::eviction_drops_data::{evicting_policy, is_shared};
 use crate::rules::{Category, Facts, Rule, explanation::Explanation};
@@ -21,18 +21,17 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let policy = evicting_policy(facts).filter(|_| is_shared(facts));
-    let explain = |policy| Explanation {
-        evidence: Vec::from_iter(
-            facts.usage.cache.as_ref().map(|cache| format!("Redis is used as {cache}")),
-        ),
-        ..facts.warn_of(
-            "maxmemory-policy",
-            format!(
-                "a cache that fills this Redis would evict the jobs of its queue: the policy is \
-                 {policy}"
-            ),
-        )
-    };
-    Vec::from_iter(policy.map(explain))
+    let Some(policy) = evicting_policy(facts) else { return Vec::new() };
+    if !is_shared(facts) {
+        return Vec::new();
+    }
+
+    let why = format!(
+        "a cache that fills this Redis would evict the jobs of its queue: the policy is {policy}"
+    );
+    let mut explanation = facts.warn_of("maxmemory-policy", why);
+    if let Some(cache) = &facts.usage.cache {
+        explanation.evidence.push(format!("Redis is used as {cache}"));
+    }
+    vec![explanation]
 }

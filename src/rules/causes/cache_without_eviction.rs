@@ -27,21 +27,23 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let refuses = facts.redis.maxmemory().flatten().is_some()
+    let refuses_writes_when_full = facts.redis.maxmemory().flatten().is_some()
         && facts.known("maxmemory-policy", "noeviction") == Some("noeviction");
-    let explanation = facts.warn_of(
-        "maxmemory",
-        "a full cache would refuse writes: its maxmemory-policy is noeviction",
-    );
-    let explanation = explanation.at(Facts::setting(&facts.redis.server, "maxmemory-policy"));
-    Vec::from_iter((refuses && facts.usage.kind() == Some(Use::Cache)).then_some(explanation))
+    if !refuses_writes_when_full || facts.usage.kind() != Some(Use::Cache) {
+        return Vec::new();
+    }
+
+    let why = "a full cache would refuse writes: its maxmemory-policy is noeviction";
+    let policy_line = Facts::setting(&facts.redis.server, "maxmemory-policy");
+    vec![facts.warn_of("maxmemory", why).at(policy_line)]
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    // Whatever use is stated, another client may keep jobs there.
-    let is_guessed =
+    let use_is_guessed =
         facts.usage.purpose.as_ref().is_some_and(|purpose| purpose.origin == Origin::Name);
-    facts
-        .configure("maxmemory-policy", "allkeys-lru")
-        .filter(|_| !facts.usage.needs_data() && !is_guessed)
+    // Even if the use is stated, another client may keep jobs in this Redis.
+    if facts.usage.needs_data() || use_is_guessed {
+        return None;
+    }
+    facts.configure("maxmemory-policy", "allkeys-lru")
 }

@@ -1,7 +1,7 @@
-//! The official image starts as root, without a capability that root needs there.
+//! The official image starts as root, and the container drops a capability that root needs.
 
 use crate::{
-    manifest::{Family, Source, compose::has_owner_of_image, json::text},
+    manifest::{Container, Family, ImageRef, Source, compose::has_owner_of_image, json::text},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{Event, wordings::Logged},
 };
@@ -25,81 +25,104 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-const FIELD: &str = "securityContext/capabilities";
+const CAPABILITIES_FIELD: &str = "securityContext/capabilities";
+
+/// The consequence of a missing capability.
+struct CapabilityProblem {
+    why: &'static str,
+    exits_at_first_start: bool,
+}
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let (why, _) =
-        missing(context.facts).filter(|_| context.server().id == context.facts.redis.server.id)?;
-    let is_refusal = |line: &&String| {
-        Logged::NotPermitted.is_in(line) || line.to_lowercase().contains("operation not permitted")
-    };
-    let line = context.logs().flat_map(|log| &log.lines).rfind(is_refusal)?;
-    Some(context.explain(why).at(context.field(FIELD)).quote(line.as_str()))
+    let problem = find_problem(context.facts)?;
+    if context.server().id != context.facts.redis.server.id {
+        return None;
+    }
+
+    let line = context.logs().flat_map(|log| &log.lines).rfind(|line| is_permission_error(line))?;
+    Some(context.explain(problem.why).at(context.field(CAPABILITIES_FIELD)).quote(line.as_str()))
+}
+
+fn is_permission_error(line: &str) -> bool {
+    Logged::NotPermitted.is_in(line) || line.to_lowercase().contains("operation not permitted")
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (why, exits) = missing(facts)?;
+    let problem = find_problem(facts)?;
+    let explanation = facts.warn_at(CAPABILITIES_FIELD, problem.why);
+    if !problem.exits_at_first_start {
+        return Some(explanation);
+    }
+
     let server = &facts.redis.server;
-    let found = facts.warn_at(FIELD, why);
-    let is_known_build = server.id.image.versions()[1] <= (7, 2);
-    Some(match (exits, facts.is_compose(server)) {
-        (false, _) => found,
-        (true, true) => found.fails(Source::written_if(
-            is_known_build,
-            "this build of the image always switches its user",
-        )),
-        (true, false) => found.fails(Source::inferred("the cluster assigns no user to the pod")),
-    })
+    let source = if facts.is_compose(server) {
+        let [_, newest_version] = server.id.image.versions();
+        let is_known_build = newest_version <= (7, 2);
+        Source::written_if(is_known_build, "this build of the image always switches its user")
+    } else {
+        Source::inferred("the cluster assigns no user to the pod")
+    };
+    Some(explanation.fails(source))
 }
 
-/// What goes wrong, and whether the container exits at its first start.
-fn missing(facts: &Facts<'_>) -> Option<(&'static str, bool)> {
-    facts.value(FIELD)?;
+/// Returns the problem that the container's capabilities cause in an official image, if any.
+fn find_problem(facts: &Facts<'_>) -> Option<CapabilityProblem> {
+    facts.value(CAPABILITIES_FIELD)?;
     let server = &facts.redis.server;
     let image = &server.id.image;
-    let container =
-        facts.container(server).filter(|_| image.is_official() && starts_as_root(facts))?;
-    let first = text(container.json, "/args/0");
-    let is_for_server = ["", "redis-server", "valkey-server"].contains(&first)
-        || first.starts_with('-')
-        || first.ends_with(".conf");
-    // Valkey's entry point knows the server only by its own name.
-    let is_alias = image.family() == Some(Family::Valkey) && first == "redis-server";
-    let by_entry_point = container.items("command").next().is_none() && is_for_server && !is_alias;
-    let always_switches =
-        by_entry_point && (image.family() == Some(Family::Valkey) || image.versions()[1].0 < 8);
-    let can_switch = container.has_capability("SETUID") && container.has_capability("SETGID");
-    if always_switches && !can_switch {
-        return Some((
-            "its entry point exits, because it cannot switch from root without the capabilities \
-             SETUID and SETGID",
-            true,
-        ));
+    let container = facts.container(server)?;
+    if !image.is_official() || !starts_as_root(facts) {
+        return None;
     }
+
+    let [_, (newest_major, _)] = image.versions();
+    let always_switches_user = entry_point_starts_server(&container, image)
+        && (image.family() == Some(Family::Valkey) || newest_major < 8);
+    let can_switch_user = container.has_capability("SETUID") && container.has_capability("SETGID");
+    if always_switches_user && !can_switch_user {
+        let why = "its entry point exits, because it cannot switch from root without the \
+                   capabilities SETUID and SETGID";
+        return Some(CapabilityProblem { why, exits_at_first_start: true });
+    }
+
+    // The other problems arise when root may not use a data directory of the image's user.
     if container.has_capability("DAC_OVERRIDE") || !has_owner_of_image(facts.object()?) {
         return None;
     }
-    let (append_only, saves) = facts.persistence()?;
-    if always_switches {
-        let has_private_folder = append_only
-            && image.versions()[1].0 >= 7
-            && !container.has_capability("DAC_READ_SEARCH");
-        return has_private_folder.then_some((
-            "at its second start its entry point exits, because root cannot read appendonlydir \
-             without the capability DAC_OVERRIDE",
-            false,
-        ));
+    let (append_only, saves_snapshots) = facts.persistence()?;
+    if always_switches_user {
+        let has_append_only_folder = append_only && newest_major >= 7;
+        if !has_append_only_folder || container.has_capability("DAC_READ_SEARCH") {
+            return None;
+        }
+        let why = "at its second start its entry point exits, because root cannot read \
+                   appendonlydir without the capability DAC_OVERRIDE";
+        return Some(CapabilityProblem { why, exits_at_first_start: false });
     }
-    let is_refused =
-        !can_switch && facts.redis.data.dir == "/data" && image.family() == Some(Family::Redis);
-    (is_refused && (append_only || saves)).then_some((
-        "Redis stays root, and cannot write to its data directory without the capability \
-         DAC_OVERRIDE",
-        false,
-    ))
+
+    let stays_root = !can_switch_user && image.family() == Some(Family::Redis);
+    let writes_to_data = facts.redis.data.dir == "/data" && (append_only || saves_snapshots);
+    if !stays_root || !writes_to_data {
+        return None;
+    }
+    let why = "Redis stays root, and cannot write to its data directory without the capability \
+               DAC_OVERRIDE";
+    Some(CapabilityProblem { why, exits_at_first_start: false })
+}
+
+/// Whether the image's entry point runs, and recognises its arguments as those of the server.
+fn entry_point_starts_server(container: &Container<'_>, image: &ImageRef) -> bool {
+    let replaces_entry_point = container.items("command").next().is_some();
+    let first_argument = text(container.json, "/args/0");
+    let is_for_server = ["", "redis-server", "valkey-server"].contains(&first_argument)
+        || first_argument.starts_with('-')
+        || first_argument.ends_with(".conf");
+    // Valkey's entry point knows the server only by its own name.
+    let is_alias = image.family() == Some(Family::Valkey) && first_argument == "redis-server";
+    !replaces_entry_point && is_for_server && !is_alias
 }
 
 fn starts_as_root(facts: &Facts<'_>) -> bool {
     facts.value("securityContext/runAsUser").is_none_or(|user| *user == 0)
-        && facts.value("securityContext/runAsNonRoot").is_none_or(|refuses| *refuses == false)
+        && facts.value("securityContext/runAsNonRoot").is_none_or(|non_root| *non_root == false)
 }

@@ -1,4 +1,4 @@
-//! The claim cannot hold a full data set and its rewrite.
+//! The PersistentVolumeClaim cannot hold a full data set and its rewrite.
 
 use crate::{
     manifest::Edit,
@@ -22,54 +22,52 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+const GIBIBYTE: u64 = 1 << 30;
+
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let capacity = context.limit(Limit::Claim)?;
-    let (claim, place) = context.redis()?.claim_size(context.facts.set)?;
-    let logged = context.observation.logged(Logged::NoSpace);
-    let allowed = capacity
-        .maxmemory_bytes
-        .map(|bytes| format!("; maxmemory is {}", size(bytes)))
-        .unwrap_or_default();
-    let explanation = context.explain(format!(
-        "the claim of {} cannot hold the data set and its rewrite{allowed}",
-        size(claim)
-    ));
-    Some(
-        explanation
-            .at(place)
-            .quote(capacity.reply.as_deref().or(logged))
-            .predicted_if(capacity.predicted_for_bytes.is_some()),
-    )
+    let (claim_bytes, place) = context.redis()?.claim_size(context.facts.set)?;
+    let log_line = context.observation.logged(Logged::NoSpace);
+
+    let maxmemory_note = match capacity.maxmemory_bytes {
+        Some(bytes) => format!("; maxmemory is {}", size(bytes)),
+        None => String::new(),
+    };
+    let why = format!(
+        "the claim of {} cannot hold the data set and its rewrite{maxmemory_note}",
+        size(claim_bytes)
+    );
+    let error = capacity.reply.as_deref().or(log_line);
+    let is_predicted = capacity.predicted_for_bytes.is_some();
+    Some(context.explain(why).at(place).quote(error).predicted_if(is_predicted))
 }
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let (redis, config) = (facts.redis, &facts.redis.server.config);
-    let Some((maxmemory, (claim, place))) =
-        redis.maxmemory().flatten().zip(redis.claim_size(facts.set))
-    else {
+    let redis = facts.redis;
+    let Some(maxmemory) = redis.maxmemory().flatten() else { return Vec::new() };
+    let Some((claim_bytes, place)) = redis.claim_size(facts.set) else { return Vec::new() };
+
+    let config = &redis.server.config;
+    let writes_files = config.is_on("appendonly", false) || !config.saves().is_empty();
+    if claim_bytes > maxmemory || !writes_files {
         return Vec::new();
-    };
-    let is_too_small =
-        claim <= maxmemory && (config.is_on("appendonly", false) || !config.saves().is_empty());
+    }
+
     let why = format!(
         "the claim of {} may not hold a full data set and its rewrite: maxmemory is {}",
-        size(claim),
+        size(claim_bytes),
         size(maxmemory)
     );
-    Vec::from_iter(
-        is_too_small
-            .then(|| Explanation::new(&redis.server, why).at(place).of_event(Event::DiskFull)),
-    )
+    vec![Explanation::new(&redis.server, why).at(place).of_event(Event::DiskFull)]
 }
 
+/// Makes the claim three times as large as the largest data set.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (claim, place) = facts.redis.claim_size(facts.set)?;
-    let data =
-        facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set)).unwrap_or(claim);
-    Some(vec![Edit::Set {
-        place,
-        is_entry: false,
-        keys: Vec::new(),
-        value: format!("{}Gi", data.saturating_mul(3).div_ceil(1 << 30)).into(),
-    }])
+    let (claim_bytes, place) = facts.redis.claim_size(facts.set)?;
+    let maxmemory = facts.redis.maxmemory().flatten();
+    let data_bytes = maxmemory.or(facts.redis.memory_limit(facts.set)).unwrap_or(claim_bytes);
+
+    let gibibytes = data_bytes.saturating_mul(3).div_ceil(GIBIBYTE);
+    let value = format!("{gibibytes}Gi").into();
+    Some(vec![Edit::Set { place, is_entry: false, keys: Vec::new(), value }])
 }

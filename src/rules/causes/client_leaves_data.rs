@@ -1,4 +1,6 @@
-//! A change sends clients to another Redis or database. `gate` finds it.
+//! A change sends clients to another Redis or database.
+//!
+//! The `gate` command detects this itself, so the rule has only its texts.
 
 use crate::{rules::Rule, verdicts::rule_ids};
 

@@ -20,11 +20,11 @@ pub(in crate::rules) const RULE: Rule = Rule {
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::ClientsFail])?;
     let route = &context.observation.route;
-    let explanation = context
-        .explain(format!("Redis is running, but not reachable for writes through {route}"))
-        .quote(problem.text.as_str());
-    Some(match route.service().and_then(|name| context.facts.service(name)) {
-        Some(service) => explanation.about(service, "/spec"),
-        None => explanation,
-    })
+    let why = format!("Redis is running, but not reachable for writes through {route}");
+    let explanation = context.explain(why).quote(problem.text.as_str());
+
+    match route.service().and_then(|name| context.facts.service(name)) {
+        Some(service) => Some(explanation.about(service, "/spec")),
+        None => Some(explanation),
+    }
 }

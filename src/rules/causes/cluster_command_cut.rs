@@ -2,7 +2,7 @@
 
 use super::cluster_not_formed::{blame, formed_by_run, name_of, setups};
 use crate::{
-    manifest::{Source, Workload},
+    manifest::{Source, Workload, roles::Command},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::result::SymptomKind,
 };
@@ -25,15 +25,22 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// `redis-cli --cluster create` refuses fewer nodes.
+const MIN_CLUSTER_NODES: usize = 3;
+
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     if context.symptom.kind != SymptomKind::ClusterNotFormed {
         return None;
     }
-    let (name, _) = context.observation.failed_job.as_ref()?;
-    setups(context.facts)
-        .find(|setup| setup.object.name() == name && is_cut(context.facts, setup))?;
+    let facts = context.facts;
+    let (job_name, _) = context.observation.failed_job.as_ref()?;
+    let is_cut = setups(facts)
+        .any(|setup| setup.object.name() == job_name && has_cut_command(facts, &setup));
+    if !is_cut {
+        return None;
+    }
 
-    // The command fails before it uses any address.
+    // The command fails before it uses any address, so no assumption about addresses applies.
     let explanation = formed_by_run(context)?;
     Some(Explanation { fix: None, sources: Vec::new(), ..explanation })
 }
@@ -42,7 +49,8 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     if !facts.redis.is_cluster() {
         return None;
     }
-    let setup = setups(facts).find(|setup| is_cut(facts, setup))?;
+    let setup = setups(facts).find(|setup| has_cut_command(facts, setup))?;
+
     let why = format!(
         "{} would fail: a line break ends `redis-cli --cluster create` before its addresses",
         name_of(&setup)
@@ -50,17 +58,24 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     Some(blame(facts.warn(why), &setup).fails(Source::Written))
 }
 
-/// Whether the command ends before its third node, and the next one begins with an address.
-fn is_cut(facts: &Facts<'_>, setup: &Workload<'_>) -> bool {
+/// Whether the workload has a Redis image, and a `--cluster create` that a line break cuts short.
+fn has_cut_command(facts: &Facts<'_>, setup: &Workload<'_>) -> bool {
     if setup.containers().all(|container| container.image().family().is_none()) {
         return false;
     }
-    facts.set.commands(setup).windows(2).any(|pair| {
-        let is_known =
-            pair[0].is_redis_cli() && pair[0].words.iter().all(|word| !word.contains('$'));
-        let lacks_nodes = pair[0].creates_cluster() && pair[0].node_hosts().len() < 3;
-        let is_address =
-            pair[1].program().rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        is_known && lacks_nodes && is_address
-    })
+    facts.set.commands(setup).windows(2).any(|pair| is_cut_between(&pair[0], &pair[1]))
+}
+
+/// Whether `command` creates a cluster from too few nodes, and `next` begins with an address.
+fn is_cut_between(command: &Command, next: &Command) -> bool {
+    // A variable may expand to further nodes.
+    let has_variable = command.words.iter().any(|word| word.contains('$'));
+    if !command.is_redis_cli() || has_variable {
+        return false;
+    }
+
+    let lacks_nodes = command.creates_cluster() && command.node_hosts().len() < MIN_CLUSTER_NODES;
+    let next_is_address =
+        next.program().rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    lacks_nodes && next_is_address
 }

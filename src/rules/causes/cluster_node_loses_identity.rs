@@ -1,6 +1,9 @@
 //! A cluster node restarts without its `nodes.conf`.
 
-use crate::rules::{Facts, Rule, context::Context, explanation::Explanation};
+use crate::{
+    rules::{Facts, Rule, context::Context, explanation::Explanation},
+    survival::view::View,
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "cluster-node-loses-identity",
@@ -22,39 +25,38 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     if !context.is_cluster_broken() {
         return None;
     }
-    let known = |id: &str| {
-        context
-            .observation
-            .before
-            .view
-            .redis()
-            .any(|(_, redis)| redis.cluster.iter().any(|node| node.id == id))
-    };
-    let (member, _) = context
-        .view()
+    let before = &context.observation.before.view;
+    let view = context.view();
+    let (member, _) = view
         .redis()
-        .find(|(_, redis)| redis.myself().is_some_and(|node| !known(&node.id)))?;
+        .find(|(_, redis)| redis.myself().is_some_and(|node| !knows_node(before, &node.id)))?;
+
     let server = context.facts.server_of(member);
     let why = format!(
         "the cluster does not form again: {} lost its nodes.conf and came back with a new node id",
         member.pod
     );
-    Some(
-        Explanation::new(server, why)
-            .at(Facts::setting(server, "cluster-config-file"))
-            .quote(context.cluster_down())
-            .roles(context.view())
-            .endangers_data(),
-    )
+    let explanation = Explanation::new(server, why)
+        .at(Facts::setting(server, "cluster-config-file"))
+        .quote(context.cluster_down());
+    Some(explanation.roles(view).endangers_data())
+}
+
+/// Whether any Redis in the view lists this node id in `CLUSTER NODES`.
+fn knows_node(view: &View, node_id: &str) -> bool {
+    view.redis().flat_map(|(_, redis)| &redis.cluster).any(|node| node.id == node_id)
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_forgetful = facts.known("cluster-enabled", "no")? == "yes"
-        && !facts.redis.data.volume.outlives_the_pod()
-        && !facts.known("cluster-config-file", "")?.starts_with('/');
-    is_forgetful.then(|| {
-        facts
-            .warn("a replaced pod would not rejoin the cluster: nodes.conf goes with the pod")
-            .at(facts.redis.data.place.clone())
-    })
+    let is_cluster = facts.known("cluster-enabled", "no")? == "yes";
+    if !is_cluster || facts.redis.data.volume.outlives_the_pod() {
+        return None;
+    }
+    // An absolute path may lead out of the data directory, to another volume.
+    if facts.known("cluster-config-file", "")?.starts_with('/') {
+        return None;
+    }
+
+    let why = "a replaced pod would not rejoin the cluster: nodes.conf goes with the pod";
+    Some(facts.warn(why).at(facts.redis.data.place.clone()))
 }

@@ -1,4 +1,7 @@
 //! The manifests start cluster nodes and do not join them.
+//!
+//! A "set-up" is the Job or Compose service that should run `redis-cli --cluster create`. If there
+//! is none, or if it fails, the test run forms the cluster itself and reports this finding.
 
 use crate::{
     base::assumption::{Assumption, Kind},
@@ -25,64 +28,56 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     match context.symptom.kind {
         SymptomKind::ClusterNotFormed => formed_by_run(context),
         SymptomKind::OutsideCluster { node } => {
-            outside_cluster(context, &context.observation.outside_cluster[node])
+            explain_node_outside_cluster(context, &context.observation.outside_cluster[node])
         }
         _ => None,
     }
 }
 
-fn outside_cluster(context: &Context<'_>, workload: &str) -> Option<Explanation> {
-    let node = context
-        .facts
-        .roles
-        .redis
-        .iter()
-        .find(|redis| redis.server.id.workload.to_string() == workload)?;
-    let explanation = Explanation::new(
-        &node.server,
-        "the Cluster that ran does not have this node, so it was not tested",
-    );
-    Some(explanation.fix(
-        "Check that it starts, and that the set-up names it. Test a second Cluster from files of \
-         its own.",
-    ))
+fn explain_node_outside_cluster(context: &Context<'_>, workload: &str) -> Option<Explanation> {
+    let nodes = &context.facts.roles.redis;
+    let node = nodes.iter().find(|redis| redis.server.id.workload.to_string() == workload)?;
+
+    let why = "the Cluster that ran does not have this node, so it was not tested";
+    let fix = "Check that it starts, and that the set-up names it. Test a second Cluster from \
+               files of its own.";
+    Some(Explanation::new(&node.server, why).fix(fix))
 }
 
+/// Explains why the test run had to form the cluster: there is no set-up, or the set-up failed.
 pub(super) fn formed_by_run(context: &Context<'_>) -> Option<Explanation> {
     let view = &context.observation.before.view;
-    let formed = format!(
+    let outcome = format!(
         "the run formed it as an administrator would, with {} masters and {} replicas",
         view.masters().count(),
         view.replicas().count()
     );
-    let Some((name, log)) = &context.observation.failed_job else {
-        return Some(
-            context
-                .explain(format!("Nothing that ran here forms the cluster, so {formed}"))
-                .at(context.setting("cluster-enabled")),
-        );
+    let Some((job_name, log)) = &context.observation.failed_job else {
+        let why = format!("Nothing that ran here forms the cluster, so {outcome}");
+        return Some(context.explain(why).at(context.setting("cluster-enabled")));
     };
 
-    // The pods of the servers may have the set-up too.
+    // The set-up may also run in the pods of the servers.
     let setup = setups(context.facts)
         .chain(context.facts.set.all.workloads())
-        .find(|setup| setup.object.name() == name)?;
+        .find(|setup| setup.object.name() == job_name)?;
     let commands = context.facts.set.commands(&setup);
-    let ending = context
-        .observation
-        .failed_job_exit
-        .map(|code| format!(" exited with code {code} and"))
-        .unwrap_or_default();
-    let why = format!("{}{ending} did not form the cluster, so {formed}", name_of(&setup));
+
+    let exit_note = match context.observation.failed_job_exit {
+        Some(code) => format!(" exited with code {code} and"),
+        None => String::new(),
+    };
+    let why = format!("{}{exit_note} did not form the cluster, so {outcome}", name_of(&setup));
+    let last_line = log.lines.last().map(String::as_str);
     let explanation = blame(context.explain(why), &setup)
-        .quote(log.last_error().or(log.lines.last().map(String::as_str)))
+        .quote(log.last_error().or(last_line))
         .rests_on(source_of_failure(&setup, &commands, log));
 
-    // The usual fix asks for the set-up that these manifests have.
+    // The rule's usual fix asks for a set-up, and these manifests have one already.
     Some(explanation.fix(""))
 }
 
-/// The workloads without a server.
+/// Returns the workloads that may be a set-up: those that run neither Redis nor Sentinel.
 pub(super) fn setups<'a>(facts: &Facts<'a>) -> impl Iterator<Item = Workload<'a>> + use<'a> {
     let roles = facts.roles;
     facts.set.all.workloads().filter(move |workload| {
@@ -90,6 +85,7 @@ pub(super) fn setups<'a>(facts: &Facts<'a>) -> impl Iterator<Item = Workload<'a>
     })
 }
 
+/// Returns the name of the set-up for a message, such as `Job create-cluster`.
 pub(super) fn name_of(setup: &Workload<'_>) -> String {
     let object = setup.object;
     if object.is_of_compose() {
@@ -99,60 +95,86 @@ pub(super) fn name_of(setup: &Workload<'_>) -> String {
     }
 }
 
+/// Points the explanation at the command line of the set-up's first container.
 pub(super) fn blame(explanation: Explanation, setup: &Workload<'_>) -> Explanation {
     let container = format!("{}/containers/0", setup.pod_spec());
-    let field =
-        if setup.object.at(&format!("{container}/command")).is_some() { "command" } else { "args" };
+    let has_command = setup.object.at(&format!("{container}/command")).is_some();
+    let field = if has_command { "command" } else { "args" };
     explanation.about(setup.object, &format!("{container}/{field}"))
 }
 
-/// How it is known that the set-up fails for its owner too.
+/// Returns how certain it is that the set-up also fails outside the test run.
 fn source_of_failure(setup: &Workload<'_>, commands: &[Command], log: &Log) -> Source {
     if !setup.object.is_of_compose() {
         return Source::Observed;
     }
 
-    let is_fixed = |host: &str| host == "localhost" || host.contains('.') || host.is_empty();
-    let hosts =
-        commands.iter().filter(|command| command.creates_cluster()).flat_map(Command::node_hosts);
-    let logged = log
-        .last_error()
-        .and_then(|line| line.split_once("connect to Redis at ")?.1.split(':').next());
-    if setup.object.shares_loopback() || hosts.chain(logged).any(is_fixed) {
-        let record = Assumption::hindering(
+    if setup.object.shares_loopback() || uses_fixed_address(commands, log) {
+        let assumption = Assumption::hindering(
             Kind::Ignored,
             "fixed addresses",
             "it uses an address that no container has here",
         );
-        return Source::assumed(record, "To test it, give it the names of the services.");
+        return Source::assumed(assumption, "To test it, give it the names of the services.");
     }
-    if log.lines.last().is_some_and(|line| line.contains("type 'yes' to accept")) {
+
+    let waits_for_confirmation =
+        log.lines.last().is_some_and(|line| line.contains("type 'yes' to accept"));
+    if waits_for_confirmation {
         return Source::inferred("it is not run by hand in a terminal");
     }
     Source::Observed
 }
 
-/// Lets the script of a Job wait for the last node that it names. A StatefulSet starts that one
+/// Whether the set-up's commands or its last error name a node other than by its Compose service.
+fn uses_fixed_address(commands: &[Command], log: &Log) -> bool {
+    let is_fixed = |host: &str| host == "localhost" || host.contains('.') || host.is_empty();
+    let mut hosts =
+        commands.iter().filter(|command| command.creates_cluster()).flat_map(Command::node_hosts);
+    hosts.any(is_fixed) || unreachable_host(log).is_some_and(is_fixed)
+}
+
+/// Returns the host that `redis-cli` could not connect to, if that is the last error in the log.
+fn unreachable_host(log: &Log) -> Option<&str> {
+    let (_, address) = log.last_error()?.split_once("connect to Redis at ")?;
+    address.split(':').next()
+}
+
+/// Makes the script of a Job wait for the last node that it names. A StatefulSet starts that node
 /// last.
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let job = facts.set.all.of_kind("Job").find(|job| job.key().to_string() == finding.subject)?;
-    let mut words = Workload::of(job)?
-        .containers()
-        .flat_map(|container| container.items("command").chain(container.items("args")));
-    let (at, script) = words.find_map(|(at, word)| {
-        Some((at, word.as_str().filter(|word| word.contains("--cluster create"))?))
-    })?;
-    let (above, command) =
-        script.split_once("--cluster create").filter(|_| script.contains('\n'))?;
-    let nodes = command
+    let (pointer, script) = find_create_script(&Workload::of(job)?)?;
+    if !script.contains('\n') {
+        return None;
+    }
+
+    let (text_before, arguments) = script.split_once("--cluster create")?;
+    let nodes = arguments
         .split_whitespace()
         .take_while(|word| !word.starts_with("--cluster-"))
         .filter_map(|word| word.split_once(':'));
     let (host, port) = nodes.last().filter(|(_, port)| port.parse::<u16>().is_ok())?;
-    let start = job.place_of(&at);
-    let place = Place { line: start.line + 1 + above.matches('\n').count() as u64, ..start };
-    Some(vec![Edit::Insert {
-        place,
-        lines: vec![format!("until redis-cli -h {host} -p {port} ping; do sleep 2; done")],
-    }])
+
+    // The text of a YAML block begins on the line below its `|`.
+    let block = job.place_of(&pointer);
+    let lines_before = text_before.matches('\n').count() as u64;
+    let place = Place { line: block.line + 1 + lines_before, ..block };
+    let wait = format!("until redis-cli -h {host} -p {port} ping; do sleep 2; done");
+    Some(vec![Edit::Insert { place, lines: vec![wait] }])
+}
+
+/// Returns the JSON pointer and the text of the first item of `command` or `args` that contains
+/// `--cluster create`.
+fn find_create_script<'a>(job: &Workload<'a>) -> Option<(String, &'a str)> {
+    for container in job.containers() {
+        for (pointer, item) in container.items("command").chain(container.items("args")) {
+            if let Some(script) = item.as_str()
+                && script.contains("--cluster create")
+            {
+                return Some((pointer, script));
+            }
+        }
+    }
+    None
 }

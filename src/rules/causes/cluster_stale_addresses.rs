@@ -3,6 +3,7 @@
 use crate::{
     manifest::Edit,
     rules::{Facts, Rule, context::Context, explanation::Explanation},
+    survival::view::{ClusterNode, Member, View},
     verdicts::finding::Finding,
 };
 use serde_json::json;
@@ -23,59 +24,50 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     if !context.is_cluster_broken() {
         return None;
     }
-    let view = context.view();
-    let moved = |id: &str, ip: &str| {
-        context.observation.before.view.members.iter().any(|old| old.ip == ip)
-            && view.redis().any(|(member, redis)| {
-                member.ip != ip && redis.myself().is_some_and(|node| node.id == id)
-            })
-    };
-    let (member, node) = view.redis().find_map(|(member, redis)| {
-        Some((
-            member,
-            redis
-                .cluster
-                .iter()
-                .find(|node| !node.flags.contains("myself") && moved(&node.id, &node.ip))?,
-        ))
-    })?;
-    let explanation = context.explain(
-        "the cluster does not form again: the pods have new addresses and nodes.conf has the old \
-         ones",
-    );
-    let explanation = Explanation {
-        evidence: vec![format!(
-            "{} looks for node {} at {} ({})",
-            member.pod, node.id, node.ip, node.flags
-        )],
-        ..explanation
-    };
-    Some(
-        explanation
-            .at(context
-                .setting("cluster-config-file")
-                .or_else(|| context.setting("cluster-enabled")))
-            .quote(context.cluster_down()),
-    )
+    let (member, peer) = find_stale_peer(&context.observation.before.view, context.view())?;
+
+    let why = "the cluster does not form again: the pods have new addresses and nodes.conf has \
+               the old ones";
+    let evidence =
+        vec![format!("{} looks for node {} at {} ({})", member.pod, peer.id, peer.ip, peer.flags)];
+    let place =
+        context.setting("cluster-config-file").or_else(|| context.setting("cluster-enabled"));
+    let explanation = Explanation { evidence, ..context.explain(why) };
+    Some(explanation.at(place).quote(context.cluster_down()))
 }
 
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (server, port) = (&facts.redis.server, facts.redis.server.port);
-    let first =
-        facts.pod_name(server, 0).filter(|_| facts.value("lifecycle/postStart").is_none())?;
-    let (peer, last) = (first.replacen("-0.", "-$ordinal.", 1), facts.pods() - 1);
-    let login = match &facts.redis.password {
-        Some(password) => {
-            let variables = facts.set.environment(&facts.container(server)?);
-            let is_known = password.value.is_some() || password.source.is_some();
-            let variable = variables.iter().find(|variable| {
-                is_known
-                    && (&variable.value, &variable.source) == (&password.value, &password.source)
-            })?;
-            format!("export REDISCLI_AUTH=\"${}\"\n", variable.name)
+/// Returns the first member whose `CLUSTER NODES` lists a peer at an old address, and that entry.
+fn find_stale_peer<'v>(before: &View, now: &'v View) -> Option<(&'v Member, &'v ClusterNode)> {
+    for (member, redis) in now.redis() {
+        for peer in &redis.cluster {
+            if !peer.flags.contains("myself") && has_moved(peer, before, now) {
+                return Some((member, peer));
+            }
         }
-        None => String::new(),
-    };
+    }
+    None
+}
+
+/// Whether the peer is listed at an address from before the event, and now runs at another one.
+fn has_moved(peer: &ClusterNode, before: &View, now: &View) -> bool {
+    let is_old_address = before.members.iter().any(|member| member.ip == peer.ip);
+    let mut elsewhere = now.redis().filter(|(member, _)| member.ip != peer.ip);
+    is_old_address
+        && elsewhere.any(|(_, redis)| redis.myself().is_some_and(|node| node.id == peer.id))
+}
+
+/// Adds a `postStart` hook that runs `CLUSTER MEET` with the current address of each pod.
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let server = &facts.redis.server;
+    let first_pod = facts.pod_name(server, 0)?;
+    if facts.value("lifecycle/postStart").is_some() {
+        return None;
+    }
+
+    let port = server.port;
+    let peer = first_pod.replacen("-0.", "-$ordinal.", 1);
+    let last = facts.pods() - 1;
+    let login = login_line(facts)?;
     let script = format!(
         "# Find the other nodes at their new addresses. A node that knows none is left alone.
 {login}for round in $(seq 30); do
@@ -91,8 +83,22 @@ fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
 done >/dev/null 2>&1 &
 "
     );
-    Some(vec![facts.set_in_container(
-        "lifecycle/postStart",
-        json!({"exec": {"command": ["sh", "-c", script]}}),
-    )?])
+
+    let hook = json!({"exec": {"command": ["sh", "-c", script]}});
+    Some(vec![facts.set_in_container("lifecycle/postStart", hook)?])
+}
+
+/// Returns the shell line that gives `redis-cli` the password, or an empty string if Redis has
+/// none. Returns `None` if no variable of the container is known to hold the password.
+fn login_line(facts: &Facts<'_>) -> Option<String> {
+    let Some(password) = &facts.redis.password else { return Some(String::new()) };
+    if password.value.is_none() && password.source.is_none() {
+        return None;
+    }
+
+    let variables = facts.set.environment(&facts.container(&facts.redis.server)?);
+    let variable = variables
+        .iter()
+        .find(|variable| variable.value == password.value && variable.source == password.source)?;
+    Some(format!("export REDISCLI_AUTH=\"${}\"\n", variable.name))
 }

@@ -1,4 +1,4 @@
-//! A config file has a comment behind a setting.
+//! A config file has a comment on the same line as a setting.
 
 use crate::{
     manifest::{Edit, Place},
@@ -22,49 +22,53 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    commented(context.facts).iter().find_map(|(line, _)| {
+    // Redis logs the refused line in single quotes, so the closing quote matches its end.
+    lines_with_comment(context.facts).iter().find_map(|(line, _)| {
         super::container_does_not_start::refused(context, &format!("{line}'"))
     })
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (_, place) = commented(facts).into_iter().next()?;
-    Some(
-        facts
-            .warn(
-                "Redis would refuse to start: it reads a comment behind a setting as further \
-                 values",
-            )
-            .at(place)
-            .fails(facts.start_source()),
-    )
+    let (_, place) = lines_with_comment(facts).into_iter().next()?;
+    let why = "Redis would refuse to start: it reads a comment behind a setting as further values";
+    Some(facts.warn(why).at(place).fails(facts.start_source()))
 }
 
+/// Moves each comment to a line of its own, above its setting.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let moved = |(line, place): (String, Place)| {
-        let (setting, comment) = line.split_once(" #")?;
-        Some([
-            Edit::Insert { place: place.clone(), lines: vec![format!("#{comment}")] },
-            Edit::replace(&place, "", &line, setting.trim_end()),
-        ])
-    };
-    Some(commented(facts).into_iter().filter_map(moved).flatten().collect())
+    let mut edits = Vec::new();
+    for (line, place) in lines_with_comment(facts) {
+        let Some((setting, comment)) = line.split_once(" #") else { continue };
+        edits.push(Edit::Insert { place: place.clone(), lines: vec![format!("#{comment}")] });
+        edits.push(Edit::replace(&place, "", &line, setting.trim_end()));
+    }
+    Some(edits)
 }
 
-/// The lines of settings that have a comment.
-fn commented(facts: &Facts<'_>) -> Vec<(String, Place)> {
-    let (server, config) = (&facts.redis.server, &facts.redis.server.config);
-    // In `user` and in passwords, `#` begins a hash or is a letter.
+/// Returns the text and the location of each setting's line that ends with a comment.
+fn lines_with_comment(facts: &Facts<'_>) -> Vec<(String, Place)> {
+    let server = &facts.redis.server;
+    let config = &server.config;
+
+    // `#` is no comment in `user`, where it begins a password hash. Nor is it one in a first value,
+    // which may be a password.
     let settings =
         config.names().filter(|name| *name != "user").flat_map(|name| config.settings(name));
-    let places: Vec<&Place> = settings
+    let commented: Vec<&Place> = settings
         .filter(|setting| setting.values.iter().skip(1).any(|word| word.starts_with('#')))
         .map(|setting| &setting.place)
         .collect();
-    let mut lines = if places.is_empty() { Vec::new() } else { facts.lines(server) };
-    lines.retain(|(line, at)| {
-        line.contains(" #")
-            && places.iter().any(|place| (&place.file, place.line) == (&at.file, at.line))
+    if commented.is_empty() {
+        return Vec::new();
+    }
+
+    let mut lines = facts.lines(server);
+    lines.retain(|(line, place)| {
+        line.contains(" #") && commented.iter().any(|setting| is_same_line(setting, place))
     });
     lines
+}
+
+fn is_same_line(left: &Place, right: &Place) -> bool {
+    left.file == right.file && left.line == right.line
 }

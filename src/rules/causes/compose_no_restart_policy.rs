@@ -1,4 +1,4 @@
-//! Docker does not start the service after a reboot.
+//! Docker does not start the Compose service of Redis again after a reboot.
 
 use crate::{
     manifest::{Edit, Object},
@@ -21,35 +21,37 @@ pub(super) const RULE: Rule = Rule {
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
-    let Some(place) = facts.set.get(&server.id.workload).and_then(Object::missing_restart_policy)
-    else {
-        return Vec::new();
-    };
-    let why = "Redis would stay down after a reboot of the host: the service has no restart \
-               policy that starts it again";
+    let service = facts.set.get(&server.id.workload);
+    let Some(place) = service.and_then(Object::missing_restart_policy) else { return Vec::new() };
+
     let keeps_data = facts.usage.needs_data()
         && facts.is_persistent()
         && server.config.is_on("appendonly", false);
     let matters = keeps_data
         || facts.usage.is_stated()
         || facts.object().is_some_and(Object::runs_unattended);
+
+    let why = "Redis would stay down after a reboot of the host: the service has no restart \
+               policy that starts it again";
     vec![facts.warn(why).at(place).of_event(Event::NodeRebooted).hint_if(!matters)]
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    // The service's own key also overrides one from an anchor.
-    let (object, value) = (facts.object()?, || "unless-stopped".into());
-    let added = Edit::Set {
-        place: object.place.clone(),
+    const POLICY: &str = "unless-stopped";
+    let service = facts.object()?;
+
+    // A key of the service itself also overrides one that it takes from a YAML anchor.
+    let add_key = Edit::Set {
+        place: service.place.clone(),
         is_entry: false,
         keys: vec!["restart".into()],
-        value: value(),
+        value: POLICY.into(),
     };
-    let changed = Edit::Set {
-        place: object.missing_restart_policy()?,
+    let change_value = Edit::Set {
+        place: service.missing_restart_policy()?,
         is_entry: false,
         keys: Vec::new(),
-        value: value(),
+        value: POLICY.into(),
     };
-    Some(vec![Edit::FirstOf(vec![added, changed])])
+    Some(vec![Edit::FirstOf(vec![add_key, change_value])])
 }

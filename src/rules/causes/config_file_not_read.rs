@@ -1,9 +1,12 @@
 //! A config file of the manifests never reaches Redis.
+//!
+//! There are four cases: the file is mounted but no argument names it, an argument names it by the
+//! wrong path, no container mounts its volume, or no pod uses its ConfigMap.
 
 use crate::{
     manifest::{
-        Edit, LooseEnd, Source, json, pointer,
-        roles::{Server, Setting},
+        Container, Edit, LooseEnd, Source, Workload, json, pointer,
+        roles::{Command, Server, Setting},
     },
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::observation::Observation,
@@ -20,12 +23,7 @@ pub(super) const RULE: Rule = Rule {
           `CONFIG SET appendonly yes` first; if it changes `dir`, copy the data.",
     confirm,
     inspect,
-    check: |facts| {
-        cannot_open(facts)
-            .map(|(_, found)| found)
-            .or_else(|| check(facts))
-            .or_else(|| unmounted(facts))
-    },
+    check,
     explain_end,
     example: Some([
         "container: {args: [redis-server]}",
@@ -35,251 +33,12 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let without_file = facts
-        .masters(observation)
-        .into_iter()
-        .filter(|(shard, _)| shard.config_file.as_deref() == Some(""));
-    let on_no_mount =
-        |server: &Server| unmounted(facts).filter(|_| server.id == facts.redis.server.id);
-    without_file
-        .filter_map(|(_, server)| {
-            unread(facts, server, "INFO reports no config_file").or_else(|| on_no_mount(server))
-        })
-        .collect()
-}
+const MOUNT_FIX: &str = "Mount the volume in the container of Redis, and start Redis with that \
+                         file. If it turns on `appendonly`, run `CONFIG SET appendonly yes` \
+                         first; if it changes `dir`, copy the data.";
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let server = &facts.redis.server;
-    let is_plain = server.config.files.is_empty() && facts.known("include", "").is_some();
-    let found = is_plain.then(|| unread(facts, server, "no argument names it"))??;
-    let may_be_passed = facts
-        .may_run(server, |command| command.arguments().iter().any(|word| word.ends_with(".conf")));
-    (!may_be_passed && server.config.missing.is_empty())
-        .then(|| found.rests_on(Facts::image_source(server)))
-}
-
-/// A mounted config file of a server that reads none of them. Beside one that is read, a spare file
-/// may be for another role.
-fn unread(facts: &Facts<'_>, server: &Server, proof: &str) -> Option<Explanation> {
-    let mut files = facts.set.mounted_files(&facts.container(server)?);
-    files.retain(|file| !file.path.ends_with(".sh") && is_config(&file.content));
-    files.first()?;
-    // `--include` and standard input leave `config_file` empty.
-    let reads_one = facts.may_run(server, |command| command.is_given("include"))
-        || files.iter().any(|file| {
-            server.config.files.contains(&file.path)
-                || settings(server).any(|setting| file.has_line(&setting.place))
-        });
-    let file = files.first().filter(|_| !reads_one)?;
-    let why = format!("Redis never reads the mounted file {}: {proof}", file.path);
-    let explanation = Explanation::new(server, why)
-        .at(facts.field(server, "args").or_else(|| facts.field(server, "command")));
-    let endangers_data = sets(
-        &file.content,
-        &["appendonly", "dir", "dbfilename", "maxmemory", "replicaof", "slaveof"],
-    );
-    // The sketch gives the cautions that apply.
-    let needs_conditions = endangers_data && facts.first_argument(server, &file.path).is_none();
-    let advice = if needs_conditions {
-        RULE.fix
-    } else {
-        "Pass the file as the first argument of `redis-server`."
-    };
-    let fix = Some([advice.to_owned(), fatal_lines(facts, server, &file.content)].concat());
-    Some(Explanation { endangers_data, fix, ..explanation })
-}
-
-/// A sentence for each line that suits a Redis on a host and stops one in a container.
-fn fatal_lines(facts: &Facts<'_>, server: &Server, content: &str) -> String {
-    let value = |name| {
-        content
-            .lines()
-            .rev()
-            .find_map(|line| line.trim().strip_prefix(name))
-            .map(|value| value.trim().trim_matches(['"', '\'']))
-    };
-    let mounts =
-        facts.container(server).into_iter().flat_map(|container| container.items("volumeMounts"));
-    let writable: Vec<&str> = mounts
-        .map(|(_, mount)| json::text(mount, "/mountPath"))
-        .chain(["/data", "/tmp", "/dev", "/proc"])
-        .collect();
-    let is_nowhere = |path: &&str| {
-        path.starts_with('/') && !writable.iter().any(|folder| Path::new(path).starts_with(folder))
-    };
-    let daemon = value("daemonize ")
-        .filter(|value| *value == "yes")
-        .map(|_| " Remove its `daemonize yes`, or the container exits at once.".to_owned());
-    let log = value("logfile ").filter(|path| is_nowhere(path) && server.id.image.is_official());
-    daemon
-        .into_iter()
-        .chain(
-            log.map(|path| {
-                format!(" Remove its `logfile`: Redis exits if it cannot write {path}.")
-            }),
-        )
-        .collect()
-}
-
-/// Starts Redis with its mounted config file, or mounts the volume that has one.
-fn sketch(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    let (server, container) = (&facts.redis.server, facts.container(&facts.redis.server)?);
-    let missing = server.config.missing.first().and_then(|(path, _)| path.rsplit_once('/'));
-    if finding.subject != server.id.workload.to_string() {
-        return None;
-    }
-    if let Some(file) = facts
-        .set
-        .mounted_files(&container)
-        .iter()
-        .find(|file| !file.path.ends_with(".sh") && is_config(&file.content))
-    {
-        return facts
-            .first_argument(server, &file.path)
-            .filter(|_| missing.is_none())
-            .map(|edit| vec![edit]);
-    }
-    let (volume, file) =
-        container.workload.unmounted().into_iter().find_map(|(name, _, volume)| {
-            Some((
-                name,
-                facts
-                    .set
-                    .files_of_volume(&container.workload, volume)
-                    .into_iter()
-                    .find(|file| is_config(&file.content))?,
-            ))
-        })?;
-    let folder = missing.map_or("/config", |(folder, _)| folder);
-    let mut edits = vec![facts.push(
-        &format!("{}/volumeMounts", container.pointer),
-        serde_json::json!({"name": volume, "mountPath": folder}),
-    )?];
-    if missing.is_none() {
-        edits.push(
-            facts
-                .first_argument(server, &format!("{folder}/{}", file.path))
-                .filter(|_| server.config.files.is_empty())?,
-        );
-    }
-    Some(edits)
-}
-
-fn settings(server: &Server) -> impl Iterator<Item = &Setting> {
-    server.config.names().flat_map(|name| server.config.settings(name))
-}
-
-const MOUNT_IT: &str = "Mount the volume in the container of Redis, and start Redis with that \
-                        file. If it turns on `appendonly`, run `CONFIG SET appendonly yes` first; \
-                        if it changes `dir`, copy the data.";
-
-/// A config file in a volume that no container mounts, unless Redis has its settings from another
-/// one.
-fn unmounted(facts: &Facts<'_>) -> Option<Explanation> {
-    let (server, workload) = (&facts.redis.server, facts.workload(&facts.redis.server)?);
-    let (name, pointer, file) =
-        workload.unmounted().into_iter().find_map(|(name, pointer, volume)| {
-            Some((
-                name,
-                pointer,
-                facts
-                    .set
-                    .files_of_volume(&workload, volume)
-                    .into_iter()
-                    .find(|file| is_config(&file.content))?,
-            ))
-        })?;
-    let mut mounted =
-        workload.containers().flat_map(|container| facts.set.mounted_files(&container));
-    let why = format!("Redis never reads {}: no container mounts the volume {name}", file.path);
-    (!mounted.any(|file| is_config(&file.content))).then(|| {
-        Explanation::new(server, why)
-            .at(workload.object.place_of(&pointer))
-            .fix(MOUNT_IT)
-            .endangers_data()
-    })
-}
-
-fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
-    let LooseEnd::SpareConfig { holder, key } = end else { return None };
-    let at = pointer::join("/data", key);
-    holder.str_at(&at).filter(|content| is_config(content))?;
-    let explanation = facts
-        .warn(format!("no Redis reads {key}: no pod mounts ConfigMap {}", holder.name()))
-        .about(holder, &at);
-    let explanation =
-        explanation.fix(MOUNT_IT.replace("the volume", "the ConfigMap")).endangers_data();
-    Some(explanation.rests_on(Source::inferred("no other manifests mount it")))
-}
-
-fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let crash = context.crash().filter(|_| context.server().id == context.facts.redis.server.id)?;
-    let (_, found) = cannot_open(context.facts).filter(|(path, _)| crash.text.contains(*path))?;
-    let released = Some(Cause { text: crash.text.clone(), place: crash.place.clone() });
-    let why = found.why.replacen("would not start", "does not start", 1);
-    Some(Explanation {
-        released,
-        evidence: vec![crash.text.clone()],
-        place: found.place,
-        fix: found.fix,
-        ..context.explain(why)
-    })
-}
-
-/// A path that Redis is told to read, while the pod has that file elsewhere.
-fn cannot_open<'a>(facts: &Facts<'a>) -> Option<(&'a str, Explanation)> {
-    let server = &facts.redis.server;
-    let (path, named) = server
-        .config
-        .missing
-        .first()
-        .filter(|(path, _)| path.starts_with('/') && !path.contains('$'))?;
-    let ((folder, name), container) =
-        (path.rsplit_once('/')?, facts.container(server).filter(|_| !facts.is_compose(server))?);
-    let (workload, is_plain) = (container.workload, !facts.has_start_script());
-    let holds_it =
-        |volume| facts.set.files_of_volume(&workload, volume).iter().any(|file| file.path == name);
-    let start = format!("Redis would not start: it cannot open {path}");
-    let explanation = if let Some((volume, pointer, _)) =
-        workload.unmounted().into_iter().find(|(.., volume)| holds_it(*volume))
-    {
-        let why = format!(
-            "{start}, because no container mounts the volume {volume}, which has that file"
-        );
-        facts
-            .warn(why)
-            .at(workload.object.place_of(&pointer))
-            .fix(format!("Mount the volume {volume} at {folder}."))
-    } else {
-        // Any other volume may have the file.
-        let is_on_volume = container
-            .items("volumeMounts")
-            .any(|(_, mount)| Path::new(path).starts_with(json::text(mount, "/mountPath")));
-        let is_meant = |other: &str| {
-            other
-                .rsplit_once('/')
-                .is_some_and(|(its, own)| its == folder || own == name && !is_on_volume)
-        };
-        let mut files = facts.set.mounted_files(&container).into_iter();
-        let file =
-            files.find(|file| is_plain && is_meant(&file.path) && is_config(&file.content))?;
-        facts
-            .warn(format!("{start}; its config file is mounted as {}", file.path))
-            .at(named.clone())
-            .fix(format!("Pass {}.", file.path))
-    };
-    let source =
-        Source::written_if(is_plain, "no script makes that file").max(Facts::image_source(server));
-    Some((path.as_str(), explanation.fails(source)))
-}
-
-fn is_config(content: &str) -> bool {
-    !content.starts_with("#!") && !sets(content, &["sentinel"]) && sets(content, USUAL)
-}
-
-/// Settings by which a Redis config file is recognised.
-const USUAL: &[&str] = &[
+/// The settings by which a Redis config file is recognised.
+const COMMON_SETTINGS: &[&str] = &[
     "appendonly",
     "save",
     "dir",
@@ -291,9 +50,317 @@ const USUAL: &[&str] = &[
     "port",
 ];
 
-fn sets(content: &str, names: &[&str]) -> bool {
+/// The settings that can lose existing data when they first take effect.
+const DATA_SETTINGS: &[&str] =
+    &["appendonly", "dir", "dbfilename", "maxmemory", "replicaof", "slaveof"];
+
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    explain_missing_file(facts)
+        .or_else(|| explain_file_not_passed(facts))
+        .or_else(|| explain_unmounted_volume(facts))
+}
+
+/// Explains a crash at a config file that Redis cannot open.
+fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    let crash = context.crash()?;
+    let server = &context.facts.redis.server;
+    if context.server().id != server.id {
+        return None;
+    }
+    let prediction = explain_missing_file(context.facts)?;
+    let (missing_path, _) = server.config.missing.first()?;
+    if !crash.text.contains(missing_path.as_str()) {
+        return None;
+    }
+
+    let why = prediction.why.replacen("would not start", "does not start", 1);
+    Some(Explanation {
+        released: Some(Cause { text: crash.text.clone(), place: crash.place.clone() }),
+        evidence: vec![crash.text.clone()],
+        place: prediction.place,
+        fix: prediction.fix,
+        ..context.explain(why)
+    })
+}
+
+/// Reports the masters whose `INFO` shows that they read no config file, although one exists.
+fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
+    let mut explanations = Vec::new();
+    for (shard, server) in facts.masters(observation) {
+        if shard.config_file.as_deref() != Some("") {
+            continue;
+        }
+
+        let unread = explain_unread_file(facts, server, "INFO reports no config_file");
+        if let Some(explanation) = unread {
+            explanations.push(explanation);
+        } else if server.id == facts.redis.server.id {
+            explanations.extend(explain_unmounted_volume(facts));
+        }
+    }
+    explanations
+}
+
+/// Explains a ConfigMap that holds a config file, and that no pod mounts.
+fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
+    let LooseEnd::SpareConfig { holder, key } = end else { return None };
+    let key_pointer = pointer::join("/data", key);
+    if !is_redis_config(holder.str_at(&key_pointer)?) {
+        return None;
+    }
+
+    let why = format!("no Redis reads {key}: no pod mounts ConfigMap {}", holder.name());
+    let fix = MOUNT_FIX.replace("the volume", "the ConfigMap");
+    let explanation = facts.warn(why).about(holder, &key_pointer).fix(fix).endangers_data();
+    Some(explanation.rests_on(Source::inferred("no other manifests mount it")))
+}
+
+/// Explains a mounted config file that no argument of Redis names.
+fn explain_file_not_passed(facts: &Facts<'_>) -> Option<Explanation> {
+    let server = &facts.redis.server;
+    let includes_are_unknown = facts.known("include", "").is_none();
+    if !server.config.files.is_empty() || includes_are_unknown {
+        return None;
+    }
+    let explanation = explain_unread_file(facts, server, "no argument names it")?;
+
+    // A start script may hand Redis the file in a way that we cannot follow.
+    if facts.may_run(server, has_conf_argument) || !server.config.missing.is_empty() {
+        return None;
+    }
+    Some(explanation.rests_on(Facts::image_source(server)))
+}
+
+fn has_conf_argument(command: &Command) -> bool {
+    command.arguments().iter().any(|word| word.ends_with(".conf"))
+}
+
+/// Explains the first mounted config file, if the server reads none of them. If it reads one, the
+/// other files may be meant for another role.
+fn explain_unread_file(facts: &Facts<'_>, server: &Server, proof: &str) -> Option<Explanation> {
+    let mut files = facts.set.mounted_files(&facts.container(server)?);
+    files.retain(|file| is_config_file(&file.path, &file.content));
+    let first_file = files.first()?;
+
+    // `--include` and standard input leave `config_file` empty, although Redis reads the file.
+    if facts.may_run(server, |command| command.is_given("include")) {
+        return None;
+    }
+    for file in &files {
+        let is_read = server.config.files.contains(&file.path)
+            || all_settings(server).any(|setting| file.has_line(&setting.place));
+        if is_read {
+            return None;
+        }
+    }
+
+    // If `sketch` can add the argument, the cautions that apply are derived from its edit.
+    let endangers_data = sets_any(&first_file.content, DATA_SETTINGS);
+    let needs_cautions = endangers_data && facts.first_argument(server, &first_file.path).is_none();
+    let advice = if needs_cautions {
+        RULE.fix
+    } else {
+        "Pass the file as the first argument of `redis-server`."
+    };
+    let fix = advice.to_owned() + &advice_on_fatal_lines(facts, server, &first_file.content);
+
+    let why = format!("Redis never reads the mounted file {}: {proof}", first_file.path);
+    let place = facts.field(server, "args").or_else(|| facts.field(server, "command"));
+    Some(Explanation { endangers_data, ..Explanation::new(server, why).at(place).fix(fix) })
+}
+
+/// Returns a sentence of advice for each line of a config file that works on a host, but stops
+/// Redis in a container. Each sentence begins with a space.
+fn advice_on_fatal_lines(facts: &Facts<'_>, server: &Server, content: &str) -> String {
+    let mut advice = String::new();
+    if last_value(content, "daemonize ") == Some("yes") {
+        advice.push_str(" Remove its `daemonize yes`, or the container exits at once.");
+    }
+
+    if let Some(path) = last_value(content, "logfile ")
+        && is_outside_writable_folders(facts, server, path)
+        && server.id.image.is_official()
+    {
+        let sentence = format!(" Remove its `logfile`: Redis exits if it cannot write {path}.");
+        advice.push_str(&sentence);
+    }
+    advice
+}
+
+/// Returns the rest of the last line that begins with `prefix`, without quotes.
+fn last_value<'c>(content: &'c str, prefix: &str) -> Option<&'c str> {
+    let value = content.lines().rev().find_map(|line| line.trim().strip_prefix(prefix))?;
+    Some(value.trim().trim_matches(['"', '\'']))
+}
+
+/// Whether the path is absolute, and neither on a volume nor in a folder that Redis may write to.
+fn is_outside_writable_folders(facts: &Facts<'_>, server: &Server, path: &str) -> bool {
+    const WRITABLE_FOLDERS: [&str; 4] = ["/data", "/tmp", "/dev", "/proc"];
+    let is_writable = WRITABLE_FOLDERS.iter().any(|folder| Path::new(path).starts_with(folder))
+        || facts.container(server).is_some_and(|container| is_on_volume(&container, path));
+    path.starts_with('/') && !is_writable
+}
+
+fn is_on_volume(container: &Container<'_>, path: &str) -> bool {
+    let mut mounts = container.items("volumeMounts");
+    mounts.any(|(_, mount)| Path::new(path).starts_with(json::text(mount, "/mountPath")))
+}
+
+/// A config file in a volume that no container mounts.
+struct UnmountedConfig<'a> {
+    volume_name: &'a str,
+    /// The JSON pointer of the volume in its workload.
+    volume_pointer: String,
+    /// The path of the file within the volume.
+    path: String,
+}
+
+fn find_unmounted_config<'a>(
+    facts: &Facts<'a>,
+    workload: &Workload<'a>,
+) -> Option<UnmountedConfig<'a>> {
+    for (volume_name, volume_pointer, volume) in workload.unmounted() {
+        let files = facts.set.files_of_volume(workload, volume);
+        if let Some(file) = files.into_iter().find(|file| is_redis_config(&file.content)) {
+            return Some(UnmountedConfig { volume_name, volume_pointer, path: file.path });
+        }
+    }
+    None
+}
+
+/// Explains a config file in a volume that no container mounts. Returns `None` if the pod mounts
+/// another config file, from which Redis may have its settings.
+fn explain_unmounted_volume(facts: &Facts<'_>) -> Option<Explanation> {
+    let server = &facts.redis.server;
+    let workload = facts.workload(server)?;
+    let config = find_unmounted_config(facts, &workload)?;
+
+    let mut mounted_files =
+        workload.containers().flat_map(|container| facts.set.mounted_files(&container));
+    if mounted_files.any(|file| is_redis_config(&file.content)) {
+        return None;
+    }
+
+    let why = format!(
+        "Redis never reads {}: no container mounts the volume {}",
+        config.path, config.volume_name
+    );
+    let place = workload.object.place_of(&config.volume_pointer);
+    Some(Explanation::new(server, why).at(place).fix(MOUNT_FIX).endangers_data())
+}
+
+/// Explains the first config file that Redis is given and cannot open, if the pod has that file
+/// elsewhere: in a volume that is not mounted, or at another path.
+fn explain_missing_file(facts: &Facts<'_>) -> Option<Explanation> {
+    let server = &facts.redis.server;
+    let (path, argument_place) = server.config.missing.first()?;
+    if !path.starts_with('/') || path.contains('$') || facts.is_compose(server) {
+        return None;
+    }
+    let (folder, file_name) = path.rsplit_once('/')?;
+    let container = facts.container(server)?;
+    let workload = container.workload;
+    let has_start_script = facts.has_start_script();
+
+    let failure = format!("Redis would not start: it cannot open {path}");
+    let unmounted_volume = workload.unmounted().into_iter().find(|(_, _, volume)| {
+        let files = facts.set.files_of_volume(&workload, volume);
+        files.iter().any(|file| file.path == file_name)
+    });
+    let explanation = if let Some((volume, volume_pointer, _)) = unmounted_volume {
+        let why = format!(
+            "{failure}, because no container mounts the volume {volume}, which has that file"
+        );
+        let fix = format!("Mount the volume {volume} at {folder}.");
+        facts.warn(why).at(workload.object.place_of(&volume_pointer)).fix(fix)
+    } else if has_start_script {
+        // The script may create the file.
+        return None;
+    } else {
+        let meant_path = find_meant_file(facts, &container, path)?;
+        let why = format!("{failure}; its config file is mounted as {meant_path}");
+        facts.warn(why).at(argument_place.clone()).fix(format!("Pass {meant_path}."))
+    };
+
+    let script_source = Source::written_if(!has_start_script, "no script makes that file");
+    Some(explanation.fails(script_source.max(Facts::image_source(server))))
+}
+
+/// Returns the path of a mounted config file that has the folder or the name of the missing one.
+fn find_meant_file(
+    facts: &Facts<'_>,
+    container: &Container<'_>,
+    missing_path: &str,
+) -> Option<String> {
+    let (missing_folder, missing_name) = missing_path.rsplit_once('/')?;
+    // A volume whose content we do not know may have the file.
+    let may_exist = is_on_volume(container, missing_path);
+
+    for file in facts.set.mounted_files(container) {
+        let Some((folder, name)) = file.path.rsplit_once('/') else { continue };
+        let is_similar = folder == missing_folder || (name == missing_name && !may_exist);
+        if is_similar && is_redis_config(&file.content) {
+            return Some(file.path);
+        }
+    }
+    None
+}
+
+/// Starts Redis with its mounted config file, or mounts the volume that has one.
+fn sketch(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+    let server = &facts.redis.server;
+    let container = facts.container(server)?;
+    if finding.subject != server.id.workload.to_string() {
+        return None;
+    }
+    let missing_file = server.config.missing.first();
+    let missing_folder =
+        missing_file.and_then(|(path, _)| path.rsplit_once('/')).map(|(folder, _)| folder);
+
+    let mounted_files = facts.set.mounted_files(&container);
+    if let Some(file) = mounted_files.iter().find(|file| is_config_file(&file.path, &file.content))
+    {
+        if missing_folder.is_some() {
+            return None;
+        }
+        return Some(vec![facts.first_argument(server, &file.path)?]);
+    }
+
+    let config = find_unmounted_config(facts, &container.workload)?;
+    let folder = missing_folder.unwrap_or("/config");
+    let mount = serde_json::json!({"name": config.volume_name, "mountPath": folder});
+    let add_mount = facts.push(&format!("{}/volumeMounts", container.pointer), mount)?;
+    if missing_folder.is_some() {
+        // An argument names a file in that folder already.
+        return Some(vec![add_mount]);
+    }
+
+    if !server.config.files.is_empty() {
+        return None;
+    }
+    let add_argument = facts.first_argument(server, &format!("{folder}/{}", config.path))?;
+    Some(vec![add_mount, add_argument])
+}
+
+fn all_settings(server: &Server) -> impl Iterator<Item = &Setting> {
+    server.config.names().flat_map(|name| server.config.settings(name))
+}
+
+fn is_config_file(path: &str, content: &str) -> bool {
+    !path.ends_with(".sh") && is_redis_config(content)
+}
+
+/// Whether the text looks like a config file of Redis, and not like a script or one of Sentinel.
+fn is_redis_config(content: &str) -> bool {
+    !content.starts_with("#!")
+        && !sets_any(content, &["sentinel"])
+        && sets_any(content, COMMON_SETTINGS)
+}
+
+/// Whether a line of the text begins with one of these settings.
+fn sets_any(content: &str, settings: &[&str]) -> bool {
     content
         .lines()
         .filter_map(|line| line.split_whitespace().next())
-        .any(|name| names.contains(&name))
+        .any(|name| settings.contains(&name))
 }

@@ -19,12 +19,12 @@ const SEGMENTATION_FAULT: i32 = 139;
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let crash = context.crash()?;
     let (path, place) = context.server().config.include_cycle()?;
-    let (reason, code) = context.member()?.last_exit.as_ref()?;
-    if *code != SEGMENTATION_FAULT && reason != "OOMKilled" {
+    let (reason, exit_code) = context.member()?.last_exit.as_ref()?;
+    if *exit_code != SEGMENTATION_FAULT && reason != "OOMKilled" {
         return None;
     }
 
-    let explanation = context
-        .explain(format!("the server crashes while it reads its config: {path} includes itself"));
-    Some(Explanation { evidence: vec![crash.text.clone()], ..explanation.at(place.clone()) })
+    let why = format!("the server crashes while it reads its config: {path} includes itself");
+    let evidence = vec![crash.text.clone()];
+    Some(Explanation { evidence, ..context.explain(why).at(place.clone()) })
 }

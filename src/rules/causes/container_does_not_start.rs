@@ -1,4 +1,7 @@
 //! A container crash-loops or cannot run.
+//!
+//! This is the general rule for a crash. The rules for particular crashes come before it, and use
+//! the functions here to read the log.
 
 use crate::{
     manifest::Edit,
@@ -19,87 +22,105 @@ pub(super) const RULE: Rule = Rule {
     check: crate::rules::exporter::bare_password_file,
     fix: "",
     confirm,
-    repair: Some(default_master),
+    repair: Some(repair),
     ..Rule::UNKNOWN
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Crash])?;
     let Some(crash) = context.crash() else { return Some(context.explain(&problem.text)) };
+
     let explanation = context.explain(&crash.text).at(crash.place.clone());
-    Some(if Logged::UnresolvedMaster.is_in(&crash.text) {
-        explanation.fix(
-            "Check the master's name. A pod that is not ready has one only with \
-             `publishNotReadyAddresses`.",
-        )
-    } else if monitors_no_host(&crash.text) {
-        explanation.fix(
-            "The script found no master and left the host empty. Let it default to the first \
-             Redis pod.",
-        )
-    } else if let Some(advice) = log_folder_advice(context, &crash.text) {
-        explanation.fix(advice)
-    } else {
-        Explanation { fix: crash_advice(&crash.text), ..explanation }
-    })
+    Some(Explanation { fix: advise(context, &crash.text), ..explanation })
 }
 
+/// Returns the fix for a crash with this log, or `None` if the error is not a known one.
+fn advise(context: &Context<'_>, log: &str) -> Option<String> {
+    if Logged::UnresolvedMaster.is_in(log) {
+        let fix = "Check the master's name. A pod that is not ready has one only with \
+                   `publishNotReadyAddresses`.";
+        return Some(fix.to_owned());
+    }
+    if monitors_no_host(log) {
+        let fix = "The script found no master and left the host empty. Let it default to the \
+                   first Redis pod.";
+        return Some(fix.to_owned());
+    }
+    log_folder_advice(context, log).or_else(|| crash_advice(log))
+}
+
+/// Returns the fix for a server that may not open its `logfile` in a missing Compose folder.
 fn log_folder_advice(context: &Context<'_>, log: &str) -> Option<String> {
-    let file = context
-        .server()
-        .config
-        .value("logfile")
-        .filter(|_| log.contains("log file") && Logged::NotPermitted.is_in(log))?;
-    super::data_directory_not_writable::missing_folder_advice(context, file)
+    let log_file = context.server().config.value("logfile")?;
+    let cannot_open_log_file = log.contains("log file") && Logged::NotPermitted.is_in(log);
+    if !cannot_open_log_file {
+        return None;
+    }
+    super::data_directory_not_writable::missing_folder_advice(context, log_file)
 }
 
-/// The crash, if its log has a line with this meaning.
-pub(super) fn logged(context: &Context<'_>, meaning: Logged) -> Option<Explanation> {
-    let crash = context.crash().filter(|crash| meaning.is_in(&crash.text))?;
+/// Explains the crash by its log, if the log has this message.
+pub(super) fn logged(context: &Context<'_>, message: Logged) -> Option<Explanation> {
+    let crash = context.crash().filter(|crash| message.is_in(&crash.text))?;
     Some(context.explain(&crash.text).at(crash.place.clone()))
 }
 
-/// The crash, if the server refuses a config line that begins with this text.
-pub(super) fn refused(context: &Context<'_>, start: &str) -> Option<Explanation> {
-    logged(context, Logged::RefusedLine)
-        .filter(|crash| refused_lines(&crash.why).any(|line| line.starts_with(start)))
+/// Explains the crash by its log, if the server refused a config line that begins with `prefix`.
+pub(super) fn refused(context: &Context<'_>, prefix: &str) -> Option<Explanation> {
+    let crash = logged(context, Logged::RefusedLine)?;
+    let is_that_line = refused_lines(&crash.why).any(|line| line.starts_with(prefix));
+    is_that_line.then_some(crash)
 }
 
+/// Whether Sentinel refused a line `sentinel monitor NAME HOST …` whose host is empty.
 fn monitors_no_host(log: &str) -> bool {
     refused_lines(log)
         .filter_map(|line| line.strip_prefix("sentinel monitor "))
-        .any(|line| line.split(' ').nth(1) == Some(""))
+        .any(|arguments| arguments.split(' ').nth(1) == Some(""))
 }
 
-/// A script that looks for the master finds none at the first start, and leaves the host empty.
-fn default_master(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    let sentinel = &facts.sentinels().first().filter(|_| monitors_no_host(&finding.text))?.server;
+/// Makes the first Redis pod the default host in `sentinel monitor`. A script that looks for the
+/// master finds none at the first start, and leaves the host empty.
+fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+    if !monitors_no_host(&finding.text) {
+        return None;
+    }
+    let sentinels = facts.sentinels();
+    let sentinel = &sentinels.first()?.server;
+
     let lines = facts.lines(sentinel);
-    let (variable, place) = lines.iter().find_map(|(line, place)| {
-        Some((line.split_once("sentinel monitor ")?.1.split(' ').nth(1)?, place))
-    })?;
-    let name = variable.strip_prefix('$')?.trim_matches(['{', '}']);
-    // Clients in other namespaces get this name from the Sentinels.
-    let domain = facts.pod_name(sentinel, 0).map_or("", |_| ".$(hostname -d | cut -d. -f2-)");
-    Some(vec![Edit::replace(
-        place,
-        "sentinel monitor ",
-        variable,
-        format!("${{{name}:-{}{domain}}}", facts.pod_name(&facts.redis.server, 0)?),
-    )])
+    let (host, place) =
+        lines.iter().find_map(|(line, place)| Some((monitored_host(line)?, place)))?;
+    let variable = host.strip_prefix('$')?.trim_matches(['{', '}']);
+
+    // Clients in other namespaces get this name from the Sentinels, so it needs its domain.
+    let has_dns_name = facts.pod_name(sentinel, 0).is_some();
+    let domain = if has_dns_name { ".$(hostname -d | cut -d. -f2-)" } else { "" };
+    let first_pod = facts.pod_name(&facts.redis.server, 0)?;
+    let with_default = format!("${{{variable}:-{first_pod}{domain}}}");
+    Some(vec![Edit::replace(place, "sentinel monitor ", host, with_default)])
 }
 
-/// The change that follows from the log of an exporter or another sidecar that exits.
+/// Returns the host in a line of a script that contains `sentinel monitor NAME HOST …`.
+fn monitored_host(line: &str) -> Option<&str> {
+    let (_, arguments) = line.split_once("sentinel monitor ")?;
+    arguments.split(' ').nth(1)
+}
+
+/// Returns the fix for an exporter or another sidecar that exits with this log, or `None` if the
+/// error is not a known one.
 pub(crate) fn crash_advice(log: &str) -> Option<String> {
     if let Some((_, error)) = log.split_once("Error loading redis passwords from file") {
-        let file =
+        let requirement =
             if error.contains("err: open ") { "readable, and a JSON map" } else { "a JSON map" };
         return Some(format!(
             "Give the exporter `REDIS_PASSWORD` from the Secret instead of a password file. That \
-             file must be {file} of addresses to passwords."
+             file must be {requirement} of addresses to passwords."
         ));
     }
-    let flag = log.split_once("flag provided but not defined: ")?.1.split_whitespace().next()?;
+
+    let (_, rest) = log.split_once("flag provided but not defined: ")?;
+    let flag = rest.split_whitespace().next()?;
     Some(format!("Correct or remove the flag `{}`.", flag.trim_start_matches('-')))
 }
 

@@ -3,12 +3,13 @@
 use crate::{
     manifest::{
         Edit, gives_disks,
-        roles::{Command, Volume},
+        roles::{Command, Data, Volume},
     },
     rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::{Event, view::ProblemKind, wordings::Logged},
+    survival::{Event, observation::Log, view::ProblemKind, wordings::Logged},
     verdicts::{finding::Finding, survival::Cause},
 };
+use std::path::Path;
 
 pub(super) const RULE: Rule = Rule {
     id: "data-directory-not-writable",
@@ -19,7 +20,7 @@ pub(super) const RULE: Rule = Rule {
                   directory only if that holds nothing else, and an ext4 disk has `lost+found`.",
     fix: "Set `fsGroup` in the pod's `securityContext` to the group that Redis runs as.",
     confirm,
-    predict: |facts| Vec::from_iter(read_only_root(facts)),
+    predict,
     check,
     doubts: Event::ALL,
     example: Some([
@@ -30,77 +31,95 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-const FOR_COMPOSE: &str = "Remove `user`: the image gives up root by itself. A new named volume \
+const COMPOSE_FIX: &str = "Remove `user`: the image gives up root by itself. A new named volume \
                            belongs to the user of the image, 999.";
+const MOUNT_FIX: &str = "Mount a writable volume at the data directory.";
+
+/// The user that the official images run Redis as.
+const IMAGE_USER: u64 = 999;
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let log = if context.restarted_shard().is_some() {
-        context.old_log()
-    } else if context.is(&[ProblemKind::Crash]) && context.is_down()
-        || context.refusal("MISCONF").is_some()
-    {
-        context.logs().rfind(|log| !log.lines.is_empty())
-    } else {
-        None
-    };
-    let line = log?
+    let log = log_of_failed_server(context)?;
+    let line = log
         .lines
         .iter()
         .rfind(|line| Logged::NotPermitted.is_in(line) && Logged::DataFile.is_in(line))?;
-    let explanation = Explanation {
-        released: context
-            .crash()
-            .map(|crash| Cause { text: crash.text.clone(), place: crash.place.clone() }),
-        ..context.explain("Redis cannot write to its data directory").quote(line.as_str())
-    };
+
+    let released =
+        context.crash().map(|crash| Cause { text: crash.text.clone(), place: crash.place.clone() });
+    let why = "Redis cannot write to its data directory";
+    let explanation = Explanation { released, ..context.explain(why).quote(line.as_str()) };
     if context.upgraded_shard().is_some() {
         return Some(explanation.fix(
             "The old Redis cannot save. Before the rollout, copy its data with `redis-cli --rdb \
              dump.rdb`, and put that file on the volume.",
         ));
     }
+
     let data = &context.redis()?.data;
-    if line.contains("Read-only") || data.volume == Volume::Container {
-        return Some(
-            explanation
-                .at(data.place.clone())
-                .fix("Mount a writable volume at the data directory."),
-        );
-    }
-    if let Some(advice) = missing_folder_advice(context, &data.dir) {
-        return Some(explanation.at(data.place.clone()).fix(advice));
-    }
-    if let Some(found) = lost_and_found(context.facts) {
-        return Some(Explanation {
-            why: found.why.replacen("would not be", "is not", 1),
-            place: found.place,
-            fix: found.fix,
-            ..explanation
-        });
-    }
-    let explanation = explanation.at(context
-        .field("securityContext/runAsUser")
-        .or_else(|| context.field("securityContext")));
-    Some(if context.facts.is_compose(context.server()) {
-        explanation.fix(FOR_COMPOSE)
-    } else if context.field("securityContext/fsGroup").is_some()
-        || matches!(data.volume, Volume::HostPath { .. })
-    {
-        explanation.fix(
-            "Give the directory to Redis' user with `chown`, for example in an init container: \
-             `fsGroup` does not help here.",
-        )
-    } else {
-        explanation
-    })
+    Some(add_fix(context, explanation, data, line))
 }
 
-/// For a path that the server may not write to, if it is on a bound folder that a Compose project
-/// lacks.
+/// Returns the log that would show a failed save, or `None` if the symptom does not suggest one.
+fn log_of_failed_server<'a>(context: &Context<'a>) -> Option<&'a Log> {
+    if context.restarted_shard().is_some() {
+        return context.old_log();
+    }
+
+    let has_crashed = context.is(&[ProblemKind::Crash]) && context.is_down();
+    if has_crashed || context.refusal("MISCONF").is_some() {
+        context.logs().rfind(|log| !log.lines.is_empty())
+    } else {
+        None
+    }
+}
+
+/// Adds the location and the fix that match the reason why the directory is not writable.
+fn add_fix(
+    context: &Context<'_>,
+    explanation: Explanation,
+    data: &Data,
+    log_line: &str,
+) -> Explanation {
+    if log_line.contains("Read-only") || data.volume == Volume::Container {
+        return explanation.at(data.place.clone()).fix(MOUNT_FIX);
+    }
+    if let Some(advice) = missing_folder_advice(context, &data.dir) {
+        return explanation.at(data.place.clone()).fix(advice);
+    }
+    if let Some(prediction) = explain_lost_and_found(context.facts) {
+        return Explanation {
+            why: prediction.why.replacen("would not be", "is not", 1),
+            place: prediction.place,
+            fix: prediction.fix,
+            ..explanation
+        };
+    }
+
+    let place =
+        context.field("securityContext/runAsUser").or_else(|| context.field("securityContext"));
+    let explanation = explanation.at(place);
+    if context.facts.is_compose(context.server()) {
+        return explanation.fix(COMPOSE_FIX);
+    }
+
+    let has_fs_group = context.field("securityContext/fsGroup").is_some();
+    if has_fs_group || matches!(data.volume, Volume::HostPath { .. }) {
+        return explanation.fix(
+            "Give the directory to Redis' user with `chown`, for example in an init container: \
+             `fsGroup` does not help here.",
+        );
+    }
+    explanation
+}
+
+/// Returns the fix for a path that the server may not write to, if the path is on a bind mount
+/// whose folder is missing from the Compose project.
 pub(super) fn missing_folder_advice(context: &Context<'_>, path: &str) -> Option<String> {
-    let life = context.facts.set.get(&context.server().id.workload)?.life()?;
+    let service = context.facts.set.get(&context.server().id.workload)?;
+    let lifecycle = service.life()?;
     let folder =
-        life.root_folders.iter().find(|folder| std::path::Path::new(path).starts_with(folder))?;
+        lifecycle.root_folders.iter().find(|folder| Path::new(path).starts_with(folder))?;
     Some(format!(
         "Create the folder that is bound to {folder}, and give it to the user of Redis. On Linux, \
          Docker creates a missing one for root."
@@ -108,103 +127,138 @@ pub(super) fn missing_folder_advice(context: &Context<'_>, path: &str) -> Option
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let Some(user) = facts.value("securityContext/runAsUser") else { return lost_and_found(facts) };
-    let user = user.as_u64().filter(|user| *user != 0)?;
-    if facts.is_compose(&facts.redis.server) {
-        let is_other = user != 999
-            && facts.value("securityContext/fsGroup").is_none()
-            && facts.redis.server.id.image.is_official();
-        let why = format!("user {user} would not be allowed to write to a new named volume");
-        return (is_other && facts.is_persistent())
-            .then(|| facts.warn_at("securityContext/runAsUser", why).fix(FOR_COMPOSE));
+    let Some(run_as_user) = facts.value("securityContext/runAsUser") else {
+        return explain_lost_and_found(facts);
+    };
+    let user = run_as_user.as_u64()?;
+    if user == 0 || facts.value("securityContext/fsGroup").is_some() {
+        return None;
     }
+
+    let server = &facts.redis.server;
+    if facts.is_compose(server) {
+        let differs_from_image = user != IMAGE_USER && server.id.image.is_official();
+        if !differs_from_image || !facts.is_persistent() {
+            return None;
+        }
+        let why = format!("user {user} would not be allowed to write to a new named volume");
+        return Some(facts.warn_at("securityContext/runAsUser", why).fix(COMPOSE_FIX));
+    }
+
     let is_claim =
         matches!(facts.redis.data.volume, Volume::Claim { .. } | Volume::Template { .. });
-    let is_given = facts.value("securityContext/fsGroup").is_some()
-        || facts.may_run(&facts.redis.server, changes_permissions);
+    if !is_claim || facts.may_run(server, changes_permissions) {
+        return None;
+    }
     let why = format!("user {user} may not be allowed to write to a new disk: there is no fsGroup");
-    (is_claim && !is_given).then(|| facts.warn_at("securityContext/runAsUser", why))
+    Some(facts.warn_at("securityContext/runAsUser", why))
 }
 
-/// A run is too short for the first snapshot, so it reports this too.
-fn read_only_root(facts: &Facts<'_>) -> Option<Explanation> {
+/// A test run ends before the first snapshot is due, so it needs this prediction too.
+fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+    Vec::from_iter(explain_read_only_root(facts))
+}
+
+/// Explains a data directory that is on the container's read-only root file system.
+fn explain_read_only_root(facts: &Facts<'_>) -> Option<Explanation> {
     const FIELD: &str = "securityContext/readOnlyRootFilesystem";
     let data = &facts.redis.data;
+    let is_read_only = facts.value(FIELD)?.as_bool() == Some(true);
+    let has_no_volume = data.volume == Volume::Container && facts.redis.unknown_dir.is_none();
+    if !is_read_only || !has_no_volume {
+        return None;
+    }
+
     let image = &facts.redis.server.id.image;
-    facts.value(FIELD).filter(|is_on| {
-        **is_on == true && data.volume == Volume::Container && facts.redis.unknown_dir.is_none()
-    })?;
-    let is_on_root = match data.dir.split('/').nth(1) {
+    let top_folder = data.dir.split('/').nth(1);
+    let is_on_root = match top_folder {
         Some("data") => image.declares_data_volume() == Some(false),
         Some("dev") => false,
         _ => image.is_official(),
     };
-    let effect = match facts.persistence().filter(|_| is_on_root)? {
-        (true, _) if data.below.is_empty() => "it would not start",
-        (_, true) if facts.known("stop-writes-on-bgsave-error", "yes")? == "yes" => {
-            "after the first snapshot fails, it refuses every write"
-        }
-        _ => return None,
+    if !is_on_root {
+        return None;
+    }
+
+    let (append_only, saves_snapshots) = facts.persistence()?;
+    let effect = if append_only && data.below.is_empty() {
+        "it would not start"
+    } else if saves_snapshots && facts.known("stop-writes-on-bgsave-error", "yes")? == "yes" {
+        "after the first snapshot fails, it refuses every write"
+    } else {
+        return None;
     };
     let why =
         format!("Redis cannot write to {}, which is on the read-only root: {effect}", data.dir);
-    Some(facts.warn_at(FIELD, why).fix("Mount a writable volume at the data directory."))
+    Some(facts.warn_at(FIELD, why).fix(MOUNT_FIX))
 }
 
-/// The entry point of Redis 8 on a disk that belongs to root.
-fn lost_and_found(facts: &Facts<'_>) -> Option<Explanation> {
-    let (server, data) = (&facts.redis.server, &facts.redis.data);
+/// Explains a new disk that the entry point of Redis 8 leaves to root, because it has `lost+found`.
+fn explain_lost_and_found(facts: &Facts<'_>) -> Option<Explanation> {
+    let server = &facts.redis.server;
+    let data = &facts.redis.data;
     let workload = facts.workload(server)?;
     let class = match &data.volume {
         Volume::Claim { object, .. } => {
-            facts.set.get(object.as_ref()?)?.str_at("/spec/storageClassName")?
+            let claim = facts.set.get(object.as_ref()?)?;
+            claim.str_at("/spec/storageClassName")?
         }
         Volume::Template { name } => {
-            workload.claim_template(name)?.1["spec"]["storageClassName"].as_str()?
+            let (_, template) = workload.claim_template(name)?;
+            template["spec"]["storageClassName"].as_str()?
         }
         _ => return None,
     };
+
+    let sets_user = facts.value("securityContext/runAsUser").is_some();
+    let mounts_sub_path = workload.object.at(&format!("{}/subPath", data.mount)).is_some();
+    if sets_user || mounts_sub_path {
+        return None;
+    }
+    if facts.may_run(server, prepares_disk) || starts_by_script(facts) {
+        return None;
+    }
+
+    let group = facts.needed_group()?;
+    let writes_to_top_of_disk = data.dir == data.mount_path && facts.is_persistent();
     let provisioner =
         facts.set.named("StorageClass", "", class).and_then(|class| class.str_at("/provisioner"));
-    let is_changed = facts.value("securityContext/runAsUser").is_some()
-        || workload.object.at(&format!("{}/subPath", data.mount)).is_some()
-        || facts.may_run(server, |command| {
-            changes_permissions(command) || command.is_given("lost found")
-        })
-        || starts_by_script(facts);
-    let group = facts
-        .needed_group()
-        .filter(|_| !is_changed && data.dir == data.mount_path && facts.is_persistent())?;
+    if !writes_to_top_of_disk || !gives_disks(class, provisioner) {
+        return None;
+    }
+
     let why = format!(
         "Redis would not be allowed to write to a disk of class {class}: its image leaves a \
          directory with lost+found to root"
     );
-    gives_disks(class, provisioner).then(|| {
-        facts
-            .warn_at("image", why)
-            .fix(format!("Set `fsGroup: {group}` in the pod's `securityContext`."))
-    })
+    let fix = format!("Set `fsGroup: {group}` in the pod's `securityContext`.");
+    Some(facts.warn_at("image", why).fix(fix))
 }
 
-/// The program may also be an argument of `find` or `xargs`.
+/// Whether the command changes permissions or deals with `lost+found`.
+fn prepares_disk(command: &Command) -> bool {
+    changes_permissions(command) || command.is_given("lost found")
+}
+
+/// Whether the command runs `chown` or `chmod`, itself or as an argument of `find` or `xargs`.
 fn changes_permissions(command: &Command) -> bool {
     ["chown", "chmod"]
         .iter()
         .any(|program| command.program() == *program || command.has_argument(program))
 }
 
-/// The entry point gives up root only if it starts Redis itself.
+/// Whether a script starts Redis. The entry point gives up root only if it starts Redis itself.
 fn starts_by_script(facts: &Facts<'_>) -> bool {
-    facts
-        .scripts(&facts.redis.server)
-        .last()
-        .is_some_and(|script| script.start.iter().any(|command| command.is_followed))
+    let scripts = facts.scripts(&facts.redis.server);
+    let Some(own_script) = scripts.last() else { return false };
+    own_script.start.iter().any(|command| command.is_followed)
 }
 
+/// Sets `fsGroup`, which helps neither in Compose nor on a read-only root.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![
-        facts.fs_group().filter(|_| {
-            !facts.is_compose(&facts.redis.server) && read_only_root(facts).is_none()
-        })?,
-    ])
+    let set_fs_group = facts.fs_group()?;
+    if facts.is_compose(&facts.redis.server) || explain_read_only_root(facts).is_some() {
+        return None;
+    }
+    Some(vec![set_fs_group])
 }

@@ -1,4 +1,4 @@
-//! A data file is gone at the next start.
+//! Redis wrote a snapshot or an append-only file, and the file is gone at the next start.
 
 use crate::{
     manifest::{
@@ -12,7 +12,7 @@ use crate::{
         explanation::Explanation,
         logs,
     },
-    survival::{Event, wordings::Logged},
+    survival::{Event, observation::Shard, wordings::Logged},
     verdicts::finding::Finding,
 };
 
@@ -37,79 +37,98 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let shard = context.restarted_shard()?;
-    let log = context.new_log().filter(|log| !log.has(Logged::DataLoaded))?;
-    log.find(Logged::Initialized).and(log.find(Logged::Ready))?;
-    let name = |setting, default| shard.config.get(setting).map_or(default, String::as_str);
-    let (kind, file, proof) = if shard.persistence.append_only {
-        (
-            "append-only file",
-            name("appendfilename", "appendonly.aof"),
-            log.find(Logged::AppendOnlyCreated),
-        )
+    let log = context.new_log()?;
+    let has_started = log.has(Logged::Initialized) && log.has(Logged::Ready);
+    if !has_started || log.has(Logged::DataLoaded) {
+        return None;
+    }
+
+    let append_only = shard.persistence.append_only;
+    let (kind, file, proof) = if append_only {
+        let file = shard.config.get("appendfilename").map_or("appendonly.aof", String::as_str);
+        ("append-only file", file, log.find(Logged::AppendOnlyCreated))
     } else {
-        ("snapshot", name("dbfilename", "dump.rdb"), Some(logs::final_save(context.old_log()?)?))
+        let file = shard.config.get("dbfilename").map_or("dump.rdb", String::as_str);
+        let final_save = logs::final_save(context.old_log()?)?;
+        ("snapshot", file, Some(final_save))
     };
-    let listed =
-        |files: &Option<Vec<String>>| files.iter().flatten().any(|path| path.contains(file));
-    let directory = shard.persistence.directory.as_str();
+
+    let removal = command_that_moves(context, shard, file);
+    let is_gone = if append_only {
+        proof.is_some() || (is_listed(shard.files_before.as_deref(), file) && removal.is_some())
+    } else {
+        removal.is_some() || !is_listed(shard.files_after.as_deref(), file)
+    };
+    if !is_gone {
+        return None;
+    }
+
+    let directory = &shard.persistence.directory;
+    let why =
+        format!("Redis wrote the {kind} {file} in {directory}, and it was gone at the next start");
+    Some(context.explain(why).at(removal.map(|command| command.place)).quote(proof))
+}
+
+/// Whether a listing of the data directory shows the file. `false` if there is no listing.
+fn is_listed(listing: Option<&[String]>, file: &str) -> bool {
+    listing.unwrap_or_default().iter().any(|path| path.contains(file))
+}
+
+/// Returns the first command of the pod's scripts that moves or removes this data file.
+fn command_that_moves(context: &Context<'_>, shard: &Shard, file: &str) -> Option<Command> {
+    let facts = context.facts;
     let server = context.server();
     let mut names =
         if shard.persistence.append_only { data_files::append_only(server) } else { Vec::new() };
     names.push(file.to_owned());
-    let files =
-        |script: &Script| DataFiles::named(context.facts, server, directory, &names, script);
-    let removal = context
-        .facts
-        .scripts(server)
-        .iter()
-        .find_map(|script| first_with(Effect::Moves, script, &files(script)?));
-    let is_gone = if shard.persistence.append_only {
-        proof.is_some() || listed(&shard.files_before) && removal.is_some()
-    } else {
-        removal.is_some() || !listed(&shard.files_after)
-    };
-    let why =
-        format!("Redis wrote the {kind} {file} in {directory}, and it was gone at the next start");
-    is_gone.then(|| context.explain(why).at(removal.map(|command| command.place)).quote(proof))
+
+    facts.scripts(server).iter().find_map(|script| {
+        let files = DataFiles::named(facts, server, &shard.persistence.directory, &names, script)?;
+        first_command_with(Effect::Moves, script, &files)
+    })
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let command = facts.is_persistent().then(|| removal(facts))??;
+    if !facts.is_persistent() {
+        return None;
+    }
+    let command = command_that_removes(facts)?;
     Some(facts.warn("a script removes a data file at each start").at(command.place))
 }
 
-/// Only where the line has one `rm`, so that no other is taken for it.
+/// Replaces the `rm` with `true`. The line must have only one `rm`, so that no other is replaced.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let command = removal(facts).filter(|command| command.program() == "rm")?;
-    let lines = facts.lines(&facts.redis.server);
-    for (line, place) in lines
-        .iter()
-        .filter(|(_, place)| place.file == command.place.file && place.line == command.place.line)
-    {
-        let written: Vec<&str> = line
+    let command = command_that_removes(facts).filter(|command| command.program() == "rm")?;
+    for (line, place) in facts.lines(&facts.redis.server) {
+        if place.file != command.place.file || place.line != command.place.line {
+            continue;
+        }
+
+        let rm_commands: Vec<&str> = line
             .split([';', '&'])
             .map(str::trim)
             .filter(|part| part.split(' ').any(|word| word == "rm"))
             .collect();
-        if let [only] = written[..]
-            && only.starts_with("rm ")
+        if let [rm_command] = rm_commands[..]
+            && rm_command.starts_with("rm ")
         {
-            return Some(vec![Edit::replace(place, "", only, "true")]);
+            return Some(vec![Edit::replace(&place, "", rm_command, "true")]);
         }
     }
     None
 }
 
-/// A command that removes a snapshot or an append-only file.
-fn removal(facts: &Facts<'_>) -> Option<Command> {
-    facts
-        .scripts(&facts.redis.server)
-        .iter()
-        .find_map(|script| first_with(Effect::Removes, script, &DataFiles::all(facts, script)?))
+/// Returns the first command of the pod's scripts that removes a snapshot or an append-only file.
+fn command_that_removes(facts: &Facts<'_>) -> Option<Command> {
+    facts.scripts(&facts.redis.server).iter().find_map(|script| {
+        let files = DataFiles::all(facts, script)?;
+        first_command_with(Effect::Removes, script, &files)
+    })
 }
 
-/// The first command that has at least this effect on the files.
-fn first_with(effect: Effect, script: &Script, files: &DataFiles) -> Option<Command> {
+/// Returns the first command of the start or the `preStop` hook that has at least this effect on
+/// the files.
+fn first_command_with(effect: Effect, script: &Script, files: &DataFiles) -> Option<Command> {
     script
         .at_start()
         .chain(&script.pre_stop)

@@ -3,7 +3,7 @@
 use crate::{
     manifest::{Readable, Source, roles::Redis},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::{Event, observation::Shard, wordings::Logged},
+    survival::{Event, wordings::Logged},
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -19,55 +19,64 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let [old, new] = &context.observation.upgrade.as_ref()?.images;
+    let [old_image, new_image] = &context.observation.upgrade.as_ref()?.images;
     let place = context.facts.field(context.new_server(), "image");
     if context.is_down() {
-        let line = context
-            .logs()
-            .filter(|log| !log.before_event)
-            .find_map(|log| log.find(Logged::UnreadableFormat))?;
-        return Some(
-            context
-                .explain(format!("{new} does not start: it cannot read the RDB format of {old}"))
-                .at(place)
-                .quote(line),
-        );
+        let mut new_logs = context.logs().filter(|log| !log.before_event);
+        let line = new_logs.find_map(|log| log.find(Logged::UnreadableFormat))?;
+        let why =
+            format!("{new_image} does not start: it cannot read the RDB format of {old_image}");
+        return Some(context.explain(why).at(place).quote(line));
     }
-    let (before, after) = context.upgraded_shard()?;
-    let has_folder = |shard: &Shard| {
-        shard.persistence.append_only.then(|| shard.config.contains_key("appenddirname"))
-    };
-    (has_folder(before)? && !has_folder(after)? && after.config.contains_key("appendfilename"))
-        .then(|| {
-            context
-                .explain(format!(
-                    "{new} started empty: it does not read the append-only folder and RDB format \
-                     of {old}"
-                ))
-                .at(place)
-        })
+
+    let (old, new) = context.upgraded_shard()?;
+    if !old.persistence.append_only || !new.persistence.append_only {
+        return None;
+    }
+    // Only a version that keeps its append-only files in a folder has `appenddirname`.
+    let old_uses_folder = old.config.contains_key("appenddirname");
+    let new_uses_single_file =
+        !new.config.contains_key("appenddirname") && new.config.contains_key("appendfilename");
+    if !old_uses_folder || !new_uses_single_file {
+        return None;
+    }
+
+    let why = format!(
+        "{new_image} started empty: it does not read the append-only folder and RDB format of \
+         {old_image}"
+    );
+    Some(context.explain(why).at(place))
 }
 
-/// The same by the tags alone, if the new Redis finds the files of the old one.
+/// Predicts from the image tags alone that the Redis under test cannot read the files of `old`.
+/// Returns `None` if it would not find those files.
 pub(super) fn by_tags(facts: &Facts<'_>, old: &Redis) -> Option<Explanation> {
-    let (new, config) = (facts.redis, &old.server.config);
-    let (reader, writer) = (&new.server.id.image, &old.server.id.image);
-    let Readable::No { rdb, is_certain } = reader.reads_files_of(writer)? else { return None };
-    let writes_rdb = if config.is_on("appendonly", false) {
-        config.is_on("aof-use-rdb-preamble", true)
+    let new = facts.redis;
+    let new_image = &new.server.id.image;
+    let old_image = &old.server.id.image;
+    let Readable::No { rdb, is_certain } = new_image.reads_files_of(old_image)? else {
+        return None;
+    };
+
+    let old_config = &old.server.config;
+    let writes_rdb = if old_config.is_on("appendonly", false) {
+        old_config.is_on("aof-use-rdb-preamble", true)
     } else {
-        !config.saves().is_empty()
+        !old_config.saves().is_empty()
     };
     let finds_files = old.data.volume.outlives_the_pod() && old.data.volume == new.data.volume;
-    let tries_anyway = facts
+    let ignores_rdb_version = facts
         .known("rdb-version-check", "strict")
-        .is_some_and(|check| check.eq_ignore_ascii_case("relaxed"));
+        .is_some_and(|mode| mode.eq_ignore_ascii_case("relaxed"));
+    if !writes_rdb || !finds_files || ignores_rdb_version {
+        return None;
+    }
+
     let why = format!(
-        "{reader} would not start on the existing data: it cannot read the RDB format of \
-         {writer}, which is {rdb} or higher"
+        "{new_image} would not start on the existing data: it cannot read the RDB format of \
+         {old_image}, which is {rdb} or higher"
     );
     let source =
-        Source::written_if(is_certain, format!("the newest version of {writer} is running"));
-    (writes_rdb && finds_files && !tries_anyway)
-        .then(|| facts.warn_at("image", why).rests_on(source).of_event(Event::Upgrade))
+        Source::written_if(is_certain, format!("the newest version of {old_image} is running"));
+    Some(facts.warn_at("image", why).rests_on(source).of_event(Event::Upgrade))
 }

@@ -1,7 +1,7 @@
-//! The data directory is in the container itself.
+//! The data directory is on no volume, so its files are lost with the container.
 
 use crate::{
-    manifest::{Edit, Source, roles::Volume},
+    manifest::{Edit, Source, Workload, roles::Volume},
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::persistence::Storage,
     verdicts::finding::Finding,
@@ -28,105 +28,144 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     if !matches!(persistence.storage, Storage::Container | Storage::BesideClaim) {
         return None;
     }
-    let (directory, container) =
-        (&persistence.directory, context.facts.container(context.server())?);
-    let why = format!("the data directory {directory} is on no volume");
-    let beside = container.items("volumeMounts").find_map(|(pointer, mount)| {
-        let (name, path) = (mount["name"].as_str()?, mount["mountPath"].as_str()?);
-        let claim = match container.workload.volume(name) {
-            Some((_, volume)) => volume["persistentVolumeClaim"]["claimName"].as_str()?,
-            None => container.workload.claim_template(name).map(|_| name)?,
-        };
-        Some(
-            context
-                .explain(format!("{why}; claim {claim} is mounted at {path}"))
-                .at(container.workload.object.place_of(&format!("{pointer}/mountPath"))),
-        )
-    });
-    Some(
-        beside
-            .unwrap_or_else(|| context.explain(why + &context.facts.unused_claim(context.server())))
-            .endangers_data(),
-    )
+    let container = context.facts.container(context.server())?;
+    let why = format!("the data directory {} is on no volume", persistence.directory);
+
+    // A claim that is mounted at another path was probably meant for the data.
+    for (pointer, mount) in container.items("volumeMounts") {
+        if let Some(volume_name) = mount["name"].as_str()
+            && let Some(path) = mount["mountPath"].as_str()
+            && let Some(claim) = claim_name(&container.workload, volume_name)
+        {
+            let why = format!("{why}; claim {claim} is mounted at {path}");
+            let place = container.workload.object.place_of(&format!("{pointer}/mountPath"));
+            return Some(context.explain(why).at(place).endangers_data());
+        }
+    }
+
+    let unused_claim_note = context.facts.unused_claim(context.server());
+    Some(context.explain(why + &unused_claim_note).endangers_data())
+}
+
+/// Returns the name of the claim or claim template behind a volume, or `None` for any other volume.
+fn claim_name<'a>(workload: &Workload<'a>, volume_name: &'a str) -> Option<&'a str> {
+    match workload.volume(volume_name) {
+        Some((_, volume)) => volume["persistentVolumeClaim"]["claimName"].as_str(),
+        None if workload.claim_template(volume_name).is_some() => Some(volume_name),
+        None => None,
+    }
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (data, container) = (&facts.redis.data, facts.container(&facts.redis.server)?);
-    let (append_only, saves) = facts
-        .persistence()
-        .filter(|_| data.volume == Volume::Container && facts.redis.unknown_dir.is_none())?;
-    let Some(mount) = claim_mount(facts) else {
-        let what = if append_only { "the append-only file" } else { "the data" };
-        let (server, may_matter) = (
-            &facts.redis.server,
-            facts.usage.needs_data() || saves && facts.usage.kind().is_none(),
-        );
-        if !append_only && (!may_matter || facts.redis.replicates) {
-            return None;
+    let server = &facts.redis.server;
+    let data = &facts.redis.data;
+    let container = facts.container(server)?;
+    let (append_only, saves_snapshots) = facts.persistence()?;
+    if data.volume != Volume::Container || facts.redis.unknown_dir.is_some() {
+        return None;
+    }
+
+    if let Some(mount_path) = claim_mount_pointer(facts) {
+        let why =
+            format!("the claim keeps nothing: the data directory {} is on no volume", data.dir);
+        let explanation = facts.warn(why).at(container.workload.object.place_of(&mount_path));
+        let needs_files = (append_only || saves_snapshots) && !facts.redis.replicates;
+        if needs_files {
+            return Some(explanation.fails(facts.start_source()));
         }
-        let explanation = facts.warn(format!(
-            "{what} goes with the container: {} is on no volume{}",
-            data.dir,
-            facts.unused_claim(server)
-        ));
-        let Some((name, place)) = facts.unmounted_claim(server) else { return Some(explanation) };
-        let fix = format!(
-            "Mount the volume {name} at {}. Copy the data first: the new directory starts empty.",
-            data.dir
-        );
-        return Some(
-            explanation
-                .at(place)
-                .fix(fix)
-                .fails(Source::inferred("that volume is meant for the data")),
-        );
+        return Some(explanation);
+    }
+
+    // Without an append-only file, the loss counts only if the data may matter and has no copy.
+    let may_matter = facts.usage.needs_data() || (saves_snapshots && facts.usage.kind().is_none());
+    if !append_only && (!may_matter || facts.redis.replicates) {
+        return None;
+    }
+
+    let lost = if append_only { "the append-only file" } else { "the data" };
+    let explanation = facts.warn(format!(
+        "{lost} goes with the container: {} is on no volume{}",
+        data.dir,
+        facts.unused_claim(server)
+    ));
+    let Some((volume_name, place)) = facts.unmounted_claim(server) else {
+        return Some(explanation);
     };
-    let explanation = facts
-        .warn(format!("the claim keeps nothing: the data directory {} is on no volume", data.dir));
-    let explanation = explanation.at(container.workload.object.place_of(&mount));
-    let needs_files = (append_only || saves) && !facts.redis.replicates;
-    Some(if needs_files { explanation.fails(facts.start_source()) } else { explanation })
+
+    let fix = format!(
+        "Mount the volume {volume_name} at {}. Copy the data first: the new directory starts \
+         empty.",
+        data.dir
+    );
+    let source = Source::inferred("that volume is meant for the data");
+    Some(explanation.at(place).fix(fix).fails(source))
 }
 
+/// Puts the data directory on a claim: one that is mounted at another path, one that is not
+/// mounted, or else a new one.
 pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let directory = facts.redis.data.dir.as_str();
-    let (server, workload) = (&facts.redis.server, facts.workload(&facts.redis.server)?);
-    if let Some(mount) = claim_mount(facts) {
-        return Some(vec![Edit::set(workload.object, &mount, directory)]);
+    let server = &facts.redis.server;
+    let workload = facts.workload(server)?;
+    if let Some(mount_path) = claim_mount_pointer(facts) {
+        return Some(vec![Edit::set(workload.object, &mount_path, facts.redis.data.dir.as_str())]);
     }
-    if let Some((name, _)) = facts.unmounted_claim(server) {
-        let mount = facts.push(
-            &format!("{}/volumeMounts", server.id.pointer),
-            json!({"name": name, "mountPath": directory}),
-        )?;
-        // Several pods must not share a claim.
-        let is_own = facts.pods() == 1 || workload.claim_template(name).is_some();
-        return is_own.then(|| {
-            [mount].into_iter().chain(facts.recreate()).chain(facts.fs_group()).collect()
-        });
+
+    match facts.unmounted_claim(server) {
+        Some((volume_name, _)) => mount_existing_claim(facts, &workload, volume_name),
+        None => mount_new_claim(facts, &workload),
     }
-    let is_free =
-        |name: &&str| workload.volume(name).or_else(|| workload.claim_template(name)).is_none();
-    let name =
-        ["data", "redis-data"].into_iter().find(is_free).filter(|_| !facts.is_compose(server))?;
-    let mut edits = vec![facts.push(
-        &format!("{}/volumeMounts", server.id.pointer),
-        json!({"name": name, "mountPath": directory}),
-    )?];
-    if workload.object.kind() == "StatefulSet" {
-        edits.push(facts.push("/spec/volumeClaimTemplates", Facts::new_claim(name))?);
-        edits.extend(facts.fs_group());
-    } else {
-        // Several pods must not share a claim.
-        let (volume, claim) = facts.claim_volume(name).filter(|_| server.replicas == Some(1))?;
-        edits.push(facts.push(&format!("{}/volumes", workload.pod_spec()), volume)?);
-        edits.extend(claim);
+}
+
+fn mount_existing_claim(
+    facts: &Facts<'_>,
+    workload: &Workload<'_>,
+    volume_name: &str,
+) -> Option<Vec<Edit>> {
+    // Several pods must not share a claim.
+    let has_claim_per_pod = facts.pods() == 1 || workload.claim_template(volume_name).is_some();
+    if !has_claim_per_pod {
+        return None;
     }
+
+    let mut edits = vec![mount_at_data_directory(facts, volume_name)?];
+    edits.extend(facts.recreate());
+    edits.extend(facts.fs_group());
     Some(edits)
 }
 
-/// The pointer to the path at which the container mounts a claim that is meant for the data.
-fn claim_mount(facts: &Facts<'_>) -> Option<String> {
+fn mount_new_claim(facts: &Facts<'_>, workload: &Workload<'_>) -> Option<Vec<Edit>> {
+    let server = &facts.redis.server;
+    if facts.is_compose(server) {
+        return None;
+    }
+    let volume_name = ["data", "redis-data"]
+        .into_iter()
+        .find(|name| workload.volume(name).is_none() && workload.claim_template(name).is_none())?;
+
+    let mut edits = vec![mount_at_data_directory(facts, volume_name)?];
+    if workload.object.kind() == "StatefulSet" {
+        edits.push(facts.push("/spec/volumeClaimTemplates", Facts::new_claim(volume_name))?);
+        edits.extend(facts.fs_group());
+        return Some(edits);
+    }
+
+    // Several pods must not share a claim.
+    if server.replicas != Some(1) {
+        return None;
+    }
+    let (volume, claim_edits) = facts.claim_volume(volume_name)?;
+    edits.push(facts.push(&format!("{}/volumes", workload.pod_spec()), volume)?);
+    edits.extend(claim_edits);
+    Some(edits)
+}
+
+fn mount_at_data_directory(facts: &Facts<'_>, volume_name: &str) -> Option<Edit> {
+    let mount = json!({"name": volume_name, "mountPath": facts.redis.data.dir.as_str()});
+    facts.push(&format!("{}/volumeMounts", facts.redis.server.id.pointer), mount)
+}
+
+/// Returns the JSON pointer to the `mountPath` of a claim that is meant for the data.
+fn claim_mount_pointer(facts: &Facts<'_>) -> Option<String> {
     let container = facts.container(&facts.redis.server)?;
     let (pointer, _) =
         container.items("volumeMounts").find(|(_, mount)| facts.is_mount_for_data(mount))?;

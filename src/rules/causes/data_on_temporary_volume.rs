@@ -1,9 +1,15 @@
-//! The volume of the data directory does not outlive the event.
+//! The data directory is on a volume that is deleted or left behind, such as an emptyDir or a
+//! hostPath.
 
 use crate::{
     manifest::{Edit, Source, roles::Volume},
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
-    survival::{events::Destroys, persistence::Storage},
+    survival::{
+        events::Destroys,
+        observation::Shard,
+        persistence::Storage,
+        view::{Member, View},
+    },
     verdicts::finding::Finding,
 };
 
@@ -27,122 +33,137 @@ pub(in crate::rules) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let (shard, old) = (context.restarted_shard()?, context.member()?);
-    let (persistence, workload) = (&shard.persistence, context.facts.workload(context.server())?);
-    let volume = persistence.volume.as_ref().and_then(|name| workload.volume(name));
+    let shard = context.restarted_shard()?;
+    let old_master = context.member()?;
+    let workload = context.facts.workload(context.server())?;
     let destroys = context.observation.event?.spec().destroys;
-    let replaced = destroys == Destroys::Pod
-        || context.view().members.iter().all(|member| member.uid != old.uid);
-    let moved = context.view().redis().any(|(member, _)| {
-        member.node != old.node
-            && shard.read_back.as_ref().is_some_and(|read| read.pod == member.pod)
-    });
-    if let Some(name) = persistence.host_volume.as_deref().filter(|_| moved) {
-        return Some(left_on_node(context, &persistence.directory, name));
+    let persistence = &shard.persistence;
+    let directory = &persistence.directory;
+
+    let view = context.view();
+    let has_moved = has_moved_to_another_node(view, shard, old_master);
+    if has_moved && let Some(volume_name) = &persistence.host_volume {
+        return Some(explain_left_on_node(context, directory, volume_name));
     }
-    let kind = match persistence.storage {
-        Storage::HostPath if moved => "a directory of its node (hostPath)",
-        Storage::Memory if replaced || destroys == Destroys::Memory => "an emptyDir in memory",
-        _ if !replaced => return None,
+
+    let is_pod_replaced =
+        destroys == Destroys::Pod || view.members.iter().all(|member| member.uid != old_master.uid);
+    let volume = persistence.volume.as_ref().and_then(|name| workload.volume(name));
+    let is_ephemeral = volume.as_ref().is_some_and(|(_, volume)| volume["ephemeral"].is_object());
+    let storage = match persistence.storage {
+        Storage::HostPath if has_moved => "a directory of its node (hostPath)",
+        Storage::Memory if is_pod_replaced || destroys == Destroys::Memory => {
+            "an emptyDir in memory"
+        }
+        // Any other volume lasts as long as its pod.
+        _ if !is_pod_replaced => return None,
         Storage::EmptyDir if workload.object.has_data_in_container() => "on no volume",
         Storage::EmptyDir if workload.object.is_of_compose() => "an anonymous volume",
         Storage::EmptyDir => "an emptyDir",
-        _ if volume.as_ref().is_some_and(|(_, volume)| volume["ephemeral"].is_object()) => {
-            "a volume that is deleted with its pod"
-        }
+        _ if is_ephemeral => "a volume that is deleted with its pod",
         _ => return None,
     };
-    let why = format!(
-        "the data directory {} is {kind}{}",
-        persistence.directory,
-        context.facts.unused_claim(context.server())
-    );
+
+    let unused_claim_note = context.facts.unused_claim(context.server());
+    let why = format!("the data directory {directory} is {storage}{unused_claim_note}");
     if let Some((path, place)) = workload.object.misplaced_volume() {
-        let explanation =
-            context.explain(format!("{why}; the volume for the data is mounted at {path}"));
-        return Some(
-            explanation.at(place).fix(move_mount(&persistence.directory)).endangers_data(),
-        );
+        let why = format!("{why}; the volume for the data is mounted at {path}");
+        return Some(context.explain(why).at(place).fix(mount_advice(directory)).endangers_data());
     }
-    Some(
-        context
-            .explain(why)
-            .at(volume.map(|(pointer, _)| workload.object.place_of(&pointer)))
-            .endangers_data(),
-    )
+    let place = volume.map(|(pointer, _)| workload.object.place_of(&pointer));
+    Some(context.explain(why).at(place).endangers_data())
 }
 
-/// For a claim that has bound the `PersistentVolume` of this name.
-fn left_on_node(context: &Context<'_>, directory: &str, name: &str) -> Explanation {
+/// Whether the Redis that was read after the event runs on another node than the old master did.
+fn has_moved_to_another_node(view: &View, shard: &Shard, old_master: &Member) -> bool {
+    let Some(read_back) = &shard.read_back else { return false };
+    view.redis().any(|(member, _)| member.pod == read_back.pod && member.node != old_master.node)
+}
+
+/// Explains data that stayed on the old node, in the hostPath of this `PersistentVolume`.
+fn explain_left_on_node(context: &Context<'_>, directory: &str, volume_name: &str) -> Explanation {
+    let mut volumes = context.facts.set.all.of_kind("PersistentVolume");
+    let volume = volumes.find(|volume| volume.name() == volume_name);
+    let place = volume.map(|volume| volume.place_of("/spec/hostPath"));
+
     let why = format!(
         "the data directory {directory} is a directory of its node (hostPath of PersistentVolume \
-         {name})"
+         {volume_name})"
     );
-    let volume =
-        context.facts.set.all.of_kind("PersistentVolume").find(|volume| volume.name() == name);
     let fix = "Give the PersistentVolume a `nodeAffinity` for the node that has the data, or copy \
                the data to a claim of a storage class.";
-    context
-        .explain(why)
-        .at(volume.map(|volume| volume.place_of("/spec/hostPath")))
-        .fix(fix)
-        .endangers_data()
+    context.explain(why).at(place).fix(fix).endangers_data()
 }
 
-fn move_mount(directory: &str) -> String {
+fn mount_advice(directory: &str) -> String {
     format!("Mount this volume at {directory}. Copy the data first: the volume is empty.")
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let server = &facts.redis.server;
     let data = &facts.redis.data;
-    let (append_only, saves) = facts.persistence()?;
-    if let Some((path, place)) = facts
-        .object()?
-        .misplaced_volume()
-        .filter(|_| (append_only || saves) && !facts.redis.replicates)
-    {
-        let explanation = facts.warn(format!(
-            "the volume at {path} keeps nothing: Redis writes its data to {}",
-            data.dir
-        ));
-        return Some(explanation.at(place).fix(move_mount(&data.dir)).fails(facts.start_source()));
-    }
-    let may_matter = saves && facts.usage.kind().is_none();
-    let what = if append_only { "the append-only file" } else { "the data" };
-    let is_temporary = matches!(data.volume, Volume::EmptyDir { .. })
-        && facts.redis.unknown_dir.is_none()
-        && (append_only || may_matter || facts.usage.needs_data())
-        && !facts.redis.replicates;
-    let workload = facts.workload(&facts.redis.server).filter(|_| is_temporary)?;
-    let volume = workload
-        .object
-        .str_at(&format!("{}/name", data.mount))
-        .and_then(|name| workload.volume(name));
-    let place = volume
-        .map_or_else(|| data.place.clone(), |(pointer, _)| workload.object.place_of(&pointer));
-    let why = format!(
-        "{what} goes with the pod: {} is on a temporary volume{}",
-        data.dir,
-        facts.unused_claim(&facts.redis.server)
-    );
-    let explanation = facts.warn(why).at(place);
-    Some(match facts.unmounted_claim(&facts.redis.server) {
-        Some(_) => explanation.fails(Source::inferred("that volume is meant for the data")),
-        None => explanation,
-    })
-}
-
-pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (server, object) = (&facts.redis.server, facts.object().filter(|_| facts.pods() == 1)?);
-    if object.is_of_compose() {
-        return object.named_volume(&facts.redis.data.dir, facts.set.root);
-    }
-    // Only the cluster knows which node has the data of a claim.
-    if matches!(facts.redis.data.volume, Volume::Claim { .. } | Volume::Template { .. }) {
+    let (append_only, saves_snapshots) = facts.persistence()?;
+    if facts.redis.replicates {
         return None;
     }
-    let name = object.str_at(&format!("{}/name", facts.redis.data.mount))?;
-    let (pointer, _) = facts.workload(server)?.volume(name)?;
-    let (volume, claim) = facts.claim_volume(name)?;
-    Some([Edit::set(object, &pointer, volume)].into_iter().chain(claim).collect())
+
+    let writes_files = append_only || saves_snapshots;
+    if let Some((path, place)) = facts.object()?.misplaced_volume()
+        && writes_files
+    {
+        let why =
+            format!("the volume at {path} keeps nothing: Redis writes its data to {}", data.dir);
+        let explanation = facts.warn(why).at(place).fix(mount_advice(&data.dir));
+        return Some(explanation.fails(facts.start_source()));
+    }
+
+    let is_temporary =
+        matches!(data.volume, Volume::EmptyDir { .. }) && facts.redis.unknown_dir.is_none();
+    let snapshots_may_matter = saves_snapshots && facts.usage.kind().is_none();
+    let may_matter = append_only || snapshots_may_matter || facts.usage.needs_data();
+    if !is_temporary || !may_matter {
+        return None;
+    }
+
+    let workload = facts.workload(server)?;
+    let volume_name = workload.object.str_at(&format!("{}/name", data.mount));
+    let place = match volume_name.and_then(|name| workload.volume(name)) {
+        Some((pointer, _)) => workload.object.place_of(&pointer),
+        None => data.place.clone(),
+    };
+    let lost = if append_only { "the append-only file" } else { "the data" };
+    let why = format!(
+        "{lost} goes with the pod: {} is on a temporary volume{}",
+        data.dir,
+        facts.unused_claim(server)
+    );
+
+    let explanation = facts.warn(why).at(place);
+    if facts.unmounted_claim(server).is_some() {
+        return Some(explanation.fails(Source::inferred("that volume is meant for the data")));
+    }
+    Some(explanation)
+}
+
+/// Replaces the volume of a single pod with a claim, or with a named volume in Compose.
+pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let object = facts.object()?;
+    let data = &facts.redis.data;
+    if facts.pods() != 1 {
+        return None;
+    }
+    if object.is_of_compose() {
+        return object.named_volume(&data.dir, facts.set.root);
+    }
+    // Only the cluster knows which node has the data of a claim.
+    if matches!(data.volume, Volume::Claim { .. } | Volume::Template { .. }) {
+        return None;
+    }
+
+    let volume_name = object.str_at(&format!("{}/name", data.mount))?;
+    let (pointer, _) = facts.workload(&facts.redis.server)?.volume(volume_name)?;
+    let (new_volume, claim_edits) = facts.claim_volume(volume_name)?;
+    let mut edits = vec![Edit::set(object, &pointer, new_volume)];
+    edits.extend(claim_edits);
+    Some(edits)
 }

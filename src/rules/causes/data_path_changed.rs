@@ -1,9 +1,6 @@
 //! A change makes Redis look for its files elsewhere on the same volume.
 
-use crate::{
-    rules::{Category, Rule, context::Context, explanation::Explanation},
-    survival::observation::Shard,
-};
+use crate::rules::{Category, Rule, context::Context, explanation::Explanation};
 
 pub(super) const RULE: Rule = Rule {
     id: "data-path-changed",
@@ -18,32 +15,41 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let (old, new) = context.upgraded_shard()?;
-    let (server, source) = (context.new_server(), old.persistence.source.as_ref()?);
+    let facts = context.facts;
+    let server = context.new_server();
+    let volume = old.persistence.source.as_ref()?;
+
+    // The path within the volume changes with `dir` or with the mount's `subPath`.
     if old.persistence.within != new.persistence.within {
         let why = format!(
-            "Redis looks for its data in {} of {source}, and it is in {}",
+            "Redis looks for its data in {} of {volume}, and it is in {}",
             new.persistence.within, old.persistence.within
         );
-        let mount = context
-            .facts
-            .workload(server)?
-            .object
-            .place_of(&format!("{}/subPath", context.facts.redis.data.mount));
-        let setting = context
-            .facts
-            .setting_or_mention(server, "dir")
-            .filter(|_| old.persistence.directory != new.persistence.directory);
-        return Some(context.explain(why).at(setting.unwrap_or(mount)));
+        let sub_path_pointer = format!("{}/subPath", facts.redis.data.mount);
+        let mut place = facts.workload(server)?.object.place_of(&sub_path_pointer);
+        if old.persistence.directory != new.persistence.directory
+            && let Some(dir_line) = facts.setting_or_mention(server, "dir")
+        {
+            place = dir_line;
+        }
+        return Some(context.explain(why).at(place));
     }
-    let names: &[&str] = if old.persistence.append_only {
+
+    let file_name_settings: &[&str] = if old.persistence.append_only {
         &["appenddirname", "appendfilename"]
     } else {
         &["dbfilename"]
     };
-    names.iter().find_map(|name| {
-        let value = |shard: &Shard| shard.config.get(*name).cloned();
-        let (was, is) = value(old).zip(value(new)).filter(|(was, is)| was != is)?;
-        let why = format!("{name} changed from {was} to {is}, so Redis does not find its data");
-        Some(context.explain(why).at(context.facts.setting_or_mention(server, name)))
-    })
+    for &setting in file_name_settings {
+        if let Some(old_name) = old.config.get(setting)
+            && let Some(new_name) = new.config.get(setting)
+            && old_name != new_name
+        {
+            let why = format!(
+                "{setting} changed from {old_name} to {new_name}, so Redis does not find its data"
+            );
+            return Some(context.explain(why).at(facts.setting_or_mention(server, setting)));
+        }
+    }
+    None
 }

@@ -1,4 +1,4 @@
-//! A master restarts without its data and the replicas copy that.
+//! A master restarts without its data and its replicas copy the empty data set.
 
 use crate::{
     manifest::{
@@ -37,116 +37,147 @@ pub(in crate::rules) const RULE: Rule = Rule {
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.restarted_shard()?;
     let master = context.member()?;
-    let resync = logged_resync(context, master);
-    if resync.is_none() && !follows_restarted_master(context, master) {
+    let resync = find_resync_line(context, master);
+    if resync.is_none() && !replica_follows_restarted_master(context, master) {
         return None;
     }
+
     let why = "the master restarted without its data, and the replicas that had it were wiped by \
                a full resync";
-    let reason = super::RULES
-        .iter()
-        .filter(|rule| rule.id != RULE.id)
-        .find_map(|rule| Some((rule, (rule.confirm)(context)?)));
-    let explanation = match reason {
-        Some((rule, reason)) => {
-            let fix = format!(
-                "{} Or delay the master's restart until a replica is promoted.",
-                reason.fix.as_deref().unwrap_or(rule.fix)
-            );
+    let explanation = match find_root_cause(context) {
+        Some((rule, cause)) => {
+            let cause_fix = cause.fix.as_deref().unwrap_or(rule.fix);
+            let fix =
+                format!("{cause_fix} Or delay the master's restart until a replica is promoted.");
             Explanation {
-                why: format!("{}; so {why}", reason.why),
-                released: Some(reason.cause()),
-                ..reason
+                why: format!("{}; so {why}", cause.why),
+                released: Some(cause.cause()),
+                fix: Some(fix),
+                ..cause
             }
-            .fix(fix)
         }
         None => context.explain(why),
     };
     Some(explanation.quote(resync).endangers_data())
 }
 
-/// Whether a replica that had the data has taken the replication id of a master that started after
-/// the event began.
-fn follows_restarted_master(context: &Context<'_>, old: &Member) -> bool {
-    let before = &context.observation.before.view;
-    let had_data = |member: &Member| {
-        member.run_id.is_some()
-            && before.replicas_of(old).any(|(replica, _)| replica.run_id == member.run_id)
-    };
-    // A new process that was a replica first got the data from another one.
-    let was_replica = |member: &Member| {
-        context
-            .later_views()
-            .flat_map(View::replicas)
-            .any(|(replica, redis)| replica.run_id == member.run_id && redis.link_up)
-    };
-    let is_new = |member: &Member| {
-        before.members.iter().all(|known| known.run_id != member.run_id) && !was_replica(member)
-    };
-    context.later_views().any(|view| {
-        view.masters().any(|(master, _)| {
-            view.replicas_of(master).any(|(replica, _)| had_data(replica)) && is_new(master)
-        })
-    })
+/// Returns the first other rule that explains why the master lost its data, with its explanation.
+fn find_root_cause(context: &Context<'_>) -> Option<(&'static Rule, Explanation)> {
+    super::RULES
+        .iter()
+        .filter(|rule| rule.id != RULE.id)
+        .find_map(|rule| Some((rule, (rule.confirm)(context)?)))
 }
 
-/// A full resync of a replica that had the old replication id. Only the log shows that of a replica
-/// that restarted too.
-fn logged_resync<'a>(context: &Context<'a>, old: &Member) -> Option<&'a str> {
-    let old_id = &old.redis()?.replication_id;
-    context.observation.logs.iter().filter(|log| log.pod != old.pod).find_map(|log| {
-        let since = log.lines.iter().map(String::as_str).skip_while(|line| !line.contains(old_id));
-        since
-            .filter(|line| Logged::FullResync.is_in(line))
-            .last()
-            .filter(|line| !line.contains(old_id))
-    })
+/// Whether a replica that had the data has taken the replication id of a master that started after
+/// the event began.
+fn replica_follows_restarted_master(context: &Context<'_>, old_master: &Member) -> bool {
+    let before = &context.observation.before.view;
+    for view in context.later_views() {
+        for (master, _) in view.masters() {
+            let has_old_replica = view
+                .replicas_of(master)
+                .any(|(replica, _)| was_replica_of(before, old_master, replica));
+            if has_old_replica && has_started_as_master(context, master) {
+                return true;
+            }
+        }
+    }
+    false
+}
+
+/// Whether the same process was a replica of `master` in the view `before`.
+fn was_replica_of(before: &View, master: &Member, member: &Member) -> bool {
+    member.run_id.is_some()
+        && before.replicas_of(master).any(|(replica, _)| replica.run_id == member.run_id)
+}
+
+/// Whether the process started after the event began, and was never a connected replica. A replica
+/// would have got the data from another Redis.
+fn has_started_as_master(context: &Context<'_>, master: &Member) -> bool {
+    let before = &context.observation.before.view;
+    if before.members.iter().any(|member| member.run_id == master.run_id) {
+        return false;
+    }
+
+    let mut replicas = context.later_views().flat_map(View::replicas);
+    !replicas.any(|(replica, redis)| replica.run_id == master.run_id && redis.link_up)
+}
+
+/// Returns the log line of a full resync by which a replica gave up the old replication id. If the
+/// replica restarted too, only its log shows that it had the data.
+fn find_resync_line<'a>(context: &Context<'a>, old_master: &Member) -> Option<&'a str> {
+    let old_id = &old_master.redis()?.replication_id;
+    for log in context.observation.logs.iter().filter(|log| log.pod != old_master.pod) {
+        let since_old_id = log.lines.iter().skip_while(|line| !line.contains(old_id));
+        let last_resync = since_old_id.filter(|line| Logged::FullResync.is_in(line)).last();
+        if let Some(line) = last_resync
+            && !line.contains(old_id)
+        {
+            return Some(line.as_str());
+        }
+    }
+    None
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_forgetful = facts.is_watched() && facts.persistence()? == (false, false);
-    is_forgetful.then(|| {
-        facts.warn_of(
-            "save",
-            "a master that restarts before the Sentinels notice would wipe its replicas: it \
-             writes nothing to disk",
-        )
-    })
-}
-
-/// The restart races with the failover, unless the start waits or asks the Sentinels.
-fn race(facts: &Facts<'_>) -> Option<Explanation> {
-    let found = check(facts)?;
-    let monitors = facts.sentinels().into_iter().flat_map(|sentinel| &sentinel.monitors);
-    let down_after_ms = monitors.map(|monitor| monitor.down_after).max().unwrap_or(0);
-    // Init containers do not run again when a container restarts.
-    let scripts = facts.scripts(&facts.redis.server);
-    let own = scripts.last()?;
-    let is_ordered = own.at_start().any(|command| {
-        may_sleep_longer(command, down_after_ms) || super::second_master::is_question(command)
-    });
-    (!is_ordered).then(|| found.of_event(Event::ContainerKilled))
-}
-
-fn may_sleep_longer(command: &Command, milliseconds: u64) -> bool {
-    let seconds = command
-        .arguments()
-        .first()
-        .and_then(|time| time.split(['.', 's']).next()?.parse::<u64>().ok());
-    command.program() == "sleep"
-        && seconds.is_none_or(|seconds| seconds.saturating_mul(1000) > milliseconds)
-}
-
-/// The append-only file helps only on a volume that outlives the pod. A cache that turns all
-/// persistence off means it.
-fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    if facts.usage.kind() == Some(Use::Cache) && facts.persistence() == Some((false, false)) {
+    if !facts.is_watched() || !writes_nothing_to_disk(facts) {
         return None;
     }
-    let volume = match &facts.redis.data.volume {
+    let why = "a master that restarts before the Sentinels notice would wipe its replicas: it \
+               writes nothing to disk";
+    Some(facts.warn_of("save", why))
+}
+
+/// Whether both the append-only file and snapshots are known to be off.
+fn writes_nothing_to_disk(facts: &Facts<'_>) -> bool {
+    facts.persistence() == Some((false, false))
+}
+
+/// The restart races with the failover, unless the start script waits or asks the Sentinels.
+fn race(facts: &Facts<'_>) -> Option<Explanation> {
+    let explanation = check(facts)?;
+    let monitors = facts.sentinels().into_iter().flat_map(|sentinel| &sentinel.monitors);
+    let down_after_ms = monitors.map(|monitor| monitor.down_after).max().unwrap_or(0);
+
+    // Init containers do not run again when a container restarts, so only its own script counts.
+    let scripts = facts.scripts(&facts.redis.server);
+    let own_script = scripts.last()?;
+    let avoids_race = own_script.at_start().any(|command| {
+        may_sleep_longer(command, down_after_ms) || super::second_master::is_question(command)
+    });
+    if avoids_race {
+        return None;
+    }
+    Some(explanation.of_event(Event::ContainerKilled))
+}
+
+/// Whether the command is a `sleep` for longer than this time, or for an unknown time.
+fn may_sleep_longer(command: &Command, milliseconds: u64) -> bool {
+    command.program() == "sleep"
+        && whole_seconds(command).is_none_or(|seconds| seconds.saturating_mul(1000) > milliseconds)
+}
+
+/// Parses the argument of `sleep`, such as `5`, `5s` or `5.5`, and drops the fraction.
+fn whole_seconds(sleep: &Command) -> Option<u64> {
+    let duration = sleep.arguments().first()?;
+    duration.split(['.', 's']).next()?.parse().ok()
+}
+
+/// Turns on the append-only file. That helps only on a volume that outlives the pod, so any other
+/// volume is replaced too.
+fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
+    // A cache that turns all persistence off does so on purpose.
+    if facts.usage.kind() == Some(Use::Cache) && writes_nothing_to_disk(facts) {
+        return None;
+    }
+
+    let volume_edits = match &facts.redis.data.volume {
         Volume::Container => super::data_on_no_volume::repair(facts, finding),
         volume if volume.outlives_the_pod() => None,
         _ => super::data_on_temporary_volume::repair(facts, finding),
     };
-    Some([super::persistence_off::repair(facts, finding)?, volume.unwrap_or_default()].concat())
+    let mut edits = super::persistence_off::repair(facts, finding)?;
+    edits.extend(volume_edits.unwrap_or_default());
+    Some(edits)
 }

@@ -26,48 +26,57 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let (shard, capacity) = (context.shard()?, context.observation.capacity.as_ref()?);
-    let maxmemory =
-        capacity.maxmemory_bytes.filter(|_| capacity.when_full == Some(WhenFull::Evicts))?;
+    let shard = context.shard()?;
+    let capacity = context.observation.capacity.as_ref()?;
+    let maxmemory = capacity.maxmemory_bytes?;
+    if capacity.when_full != Some(WhenFull::Evicts) {
+        return None;
+    }
+
     let policy = shard.config.get("maxmemory-policy").map_or("allkeys", String::as_str);
-    let explanation = context.explain(format!(
+    let why = format!(
         "Redis evicts keys at its maxmemory of {}: the policy is {policy}",
         size(maxmemory)
-    ));
-    Some(explanation.at(context.facts.setting_or_mention(context.server(), "maxmemory-policy")))
+    );
+    let place = context.facts.setting_or_mention(context.server(), "maxmemory-policy");
+    Some(context.explain(why).at(place))
 }
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let (redis, server) = (facts.redis, &facts.redis.server);
+    let Some(policy) = evicting_policy(facts) else { return Vec::new() };
+    // The rule `cache-and-queue-share-redis` reports this case.
+    if is_shared(facts) {
+        return Vec::new();
+    }
+
     // Without a known use, only an append-only file on a lasting volume shows that the data is
     // meant to be kept.
-    let persists = server.config.is_on("appendonly", false) && redis.data.volume.outlives_the_pod();
-    let why = match evicting_policy(facts).filter(|_| !is_shared(facts)) {
-        Some(policy) if facts.usage.needs_data() => {
-            format!("a full Redis would evict data that its clients need: the policy is {policy}")
-        }
-        Some(policy) if persists && policy.starts_with("allkeys") => {
-            format!("a full Redis would evict data that it persists: the policy is {policy}")
-        }
-        _ => return Vec::new(),
+    let redis = facts.redis;
+    let persists =
+        redis.server.config.is_on("appendonly", false) && redis.data.volume.outlives_the_pod();
+    let why = if facts.usage.needs_data() {
+        format!("a full Redis would evict data that its clients need: the policy is {policy}")
+    } else if persists && policy.starts_with("allkeys") {
+        format!("a full Redis would evict data that it persists: the policy is {policy}")
+    } else {
+        return Vec::new();
     };
     vec![facts.warn_of("maxmemory-policy", why).of_event(Event::MemoryFull)]
 }
 
-/// The policy, if Redis has a `maxmemory` and evicts there.
+/// Returns the `maxmemory-policy`, if Redis has a `maxmemory` and evicts keys when it reaches it.
 pub(super) fn evicting_policy<'a>(facts: &Facts<'a>) -> Option<&'a str> {
-    facts
-        .redis
-        .maxmemory()
-        .flatten()
-        .and(facts.known("maxmemory-policy", "noeviction"))
-        .filter(|policy| !policy.eq_ignore_ascii_case("noeviction"))
+    let has_maxmemory = facts.redis.maxmemory().flatten().is_some();
+    let policy = facts.known("maxmemory-policy", "noeviction")?;
+    let evicts = has_maxmemory && !policy.eq_ignore_ascii_case("noeviction");
+    evicts.then_some(policy)
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     facts.configure("maxmemory-policy", "noeviction")
 }
 
+/// Whether clients use this Redis both as a queue and as a cache.
 pub(super) fn is_shared(facts: &Facts<'_>) -> bool {
     facts.usage.kind() == Some(Use::Queue) && facts.usage.cache.is_some()
 }

@@ -1,4 +1,4 @@
-//! The exporter has no password for its Redis.
+//! Redis requires a password, and the metrics exporter in its pod has none.
 
 use crate::{
     manifest::roles::{Command, Script, Variable},
@@ -23,43 +23,45 @@ pub(super) const RULE: Rule = Rule {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     facts.redis.password.as_ref()?;
-    let exporter = facts
-        .roles
-        .exporters
-        .iter()
-        .find(|exporter| exporter.id.workload == facts.redis.server.id.workload)?;
-    let container = facts
-        .workload(&facts.redis.server)?
-        .containers()
-        .find(|container| container.pointer == exporter.id.pointer)?;
-    let has_login = container.items("envFrom").next().is_some()
-        || facts.set.environment(&container).iter().any(may_hold_login)
-        || Script::up_to(facts.set, &container).last()?.at_start().any(may_pass_login);
-    (!has_login).then(|| {
-        facts
-            .warn(
-                "the exporter would report redis_up 0: Redis has a password, and the exporter \
-                 gets none",
-            )
-            .at(exporter.id.place.clone())
-    })
+    let server = &facts.redis.server;
+    let exporters = &facts.roles.exporters;
+    let exporter = exporters.iter().find(|exporter| exporter.id.workload == server.id.workload)?;
+    let workload = facts.workload(server)?;
+    let container =
+        workload.containers().find(|container| container.pointer == exporter.id.pointer)?;
+
+    let has_env_from = container.items("envFrom").next().is_some();
+    if has_env_from || facts.set.environment(&container).iter().any(may_hold_password) {
+        return None;
+    }
+    let scripts = Script::up_to(facts.set, &container);
+    if scripts.last()?.at_start().any(may_pass_password) {
+        return None;
+    }
+
+    let why = "the exporter would report redis_up 0: Redis has a password, and the exporter gets \
+               none";
+    Some(facts.warn(why).at(exporter.id.place.clone()))
 }
 
-fn may_hold_login(variable: &Variable) -> bool {
+fn may_hold_password(variable: &Variable) -> bool {
+    // An address may have the form `redis://user:password@host`.
     let may_be_in_address = variable.name == "REDIS_ADDR"
         && variable.value.as_ref().is_none_or(|address| address.contains('@'));
     may_be_in_address || is_password_option(&variable.name)
 }
 
-fn may_pass_login(command: &Command) -> bool {
-    let is_unread = !command.is_followed && command.program().ends_with("sh");
-    is_unread
-        || command.words.iter().any(|word| {
-            word.contains(['@', '$']) || word.split('=').next().is_some_and(is_password_option)
-        })
+fn may_pass_password(command: &Command) -> bool {
+    let is_unread_script = !command.is_followed && command.program().ends_with("sh");
+    is_unread_script || command.words.iter().any(|word| may_be_password_argument(word))
 }
 
-/// `REDIS_PASSWORD`, `--redis.password-file` and the like.
+/// Whether the word is an address with a login, has an unknown variable, or is a password option.
+fn may_be_password_argument(word: &str) -> bool {
+    word.contains(['@', '$']) || word.split('=').next().is_some_and(is_password_option)
+}
+
+/// Whether this is a name such as `REDIS_PASSWORD` or `--redis.password-file`.
 fn is_password_option(name: &str) -> bool {
     name.split(['_', '.', '-']).any(|word| word.eq_ignore_ascii_case("password"))
 }

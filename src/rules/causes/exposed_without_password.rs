@@ -21,8 +21,8 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-/// The kinds that lead traffic from outside to a Service, besides those with `Route` in their name.
-const GATEWAYS: [&str; 8] = [
+/// The kinds that route external traffic to a Service, besides those with `Route` in their name.
+const GATEWAY_KINDS: [&str; 8] = [
     "Ingress",
     "TCPIngress",
     "VirtualService",
@@ -35,42 +35,50 @@ const GATEWAYS: [&str; 8] = [
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let needs_certificate =
-        server.tls.is_some() && server.port == 0 && server.config.is_on("tls-auth-clients", true);
+    let is_tls_only = server.tls.is_some() && server.port == 0;
+    let needs_certificate = is_tls_only && server.config.is_on("tls-auth-clients", true);
     if facts.has_login() || needs_certificate {
         return None;
     }
+
     if let Some(place) = facts.object()?.open_port() {
         let why = "the published port opens a Redis without a password to other machines";
-        return Some(
-            facts
-                .warn(why)
-                .at(place)
-                .fix("Publish the port on `127.0.0.1` only, remove it, or set `requirepass`."),
-        );
+        let fix = "Publish the port on `127.0.0.1` only, remove it, or set `requirepass`.";
+        return Some(facts.warn(why).at(place).fix(fix));
     }
-    let of_pods = server.pod_services(facts.set);
-    let services = server.services.iter().chain(of_pods.iter().map(|(_, service)| service));
-    let mut services = services.filter_map(|service| facts.set.get(&service.key));
-    let on_host =
-        || Exposure::of_pod(&facts.workload(server).filter(|_| !facts.is_compose(server))?);
-    let Exposure { object, pointer, .. } = services
-        .find_map(|service| Exposure::of_service(facts.set.all, service))
-        .or_else(on_host)?;
-    Some(
-        facts
-            .warn(format!(
-                "{} {} opens a Redis without a password to other machines",
-                object.kind(),
-                object.name()
-            ))
-            .about(object, &pointer),
-    )
+
+    let Exposure { object, pointer, .. } = find_exposure(facts)?;
+    let why = format!(
+        "{} {} opens a Redis without a password to other machines",
+        object.kind(),
+        object.name()
+    );
+    Some(facts.warn(why).about(object, &pointer))
 }
 
-/// A way in from outside the cluster, with the field that opens it.
+/// Returns the first exposure of the Redis under test: by one of its Services, or else by its pod.
+fn find_exposure<'a>(facts: &Facts<'a>) -> Option<Exposure<'a>> {
+    let server = &facts.redis.server;
+    let pod_services = server.pod_services(facts.set);
+    let services = server.services.iter().chain(pod_services.iter().map(|(_, service)| service));
+    for service in services {
+        if let Some(object) = facts.set.get(&service.key)
+            && let Some(exposure) = Exposure::of_service(facts.set.all, object)
+        {
+            return Some(exposure);
+        }
+    }
+
+    if facts.is_compose(server) {
+        return None;
+    }
+    Exposure::for_pod(&facts.workload(server)?)
+}
+
+/// An object that makes a pod reachable from outside the cluster.
 pub(crate) struct Exposure<'set> {
     pub(crate) object: &'set Object,
+    /// The JSON pointer of the field that is responsible; empty for the whole object.
     pub(crate) pointer: String,
     /// Completes a sentence about the object: `is of type NodePort`.
     pub(crate) how: String,
@@ -81,6 +89,7 @@ impl<'set> Exposure<'set> {
         Self { object, pointer: pointer.into(), how: how.into() }
     }
 
+    /// Returns the first exposure of a Service: its type, its external IPs, or a route to it.
     pub(crate) fn of_service(set: &'set ManifestSet, service: &'set Object) -> Option<Self> {
         if let Some(kind @ ("LoadBalancer" | "NodePort")) = service.str_at("/spec/type") {
             return Some(Self::new(service, "/spec/type", &format!("is of type {kind}")));
@@ -91,6 +100,7 @@ impl<'set> Exposure<'set> {
         Self::routes_to(set, service).next()
     }
 
+    /// Returns an exposure for each object that routes external traffic to the Service.
     pub(crate) fn routes_to(
         set: &'set ManifestSet,
         service: &'set Object,
@@ -102,49 +112,66 @@ impl<'set> Exposure<'set> {
         routes.map(|route| Self::new(route, "", &format!("leads to {}", service.key())))
     }
 
-    /// Any container counts: a proxy beside Redis opens it as well.
-    fn of_pod(workload: &Workload<'set>) -> Option<Self> {
-        let network = format!("{}/hostNetwork", workload.pod_spec());
-        if workload.object.at(&network) == Some(&Value::Bool(true)) {
-            return Some(Self::new(workload.object, &network, "uses the host's network"));
+    /// Returns the pod's use of the host's network or of a host port. The port of any container
+    /// counts, because a proxy beside Redis exposes it too.
+    fn for_pod(workload: &Workload<'set>) -> Option<Self> {
+        let host_network = format!("{}/hostNetwork", workload.pod_spec());
+        if workload.object.at(&host_network) == Some(&Value::Bool(true)) {
+            return Some(Self::new(workload.object, &host_network, "uses the host's network"));
         }
-        let (port, _) = workload
+
+        let (pointer, _) = workload
             .containers()
             .flat_map(|container| container.items("ports"))
-            .find(|(_, port)| port["hostPort"].as_u64() > Some(0))?;
-        Some(Self::new(workload.object, &format!("{port}/hostPort"), "has a port of the host"))
+            .find(|(_, port)| port["hostPort"].as_u64().is_some_and(|number| number > 0))?;
+        Some(Self::new(workload.object, &format!("{pointer}/hostPort"), "has a port of the host"))
     }
 }
 
-/// Whether the object routes traffic from outside to this Service.
+/// Whether the object routes external traffic to the Service with this namespace and name.
 fn leads_to(object: &Object, namespace: &str, service: &str) -> bool {
-    match object.kind() {
-        // ingress-nginx publishes whole ports: `"6379": namespace/service:port`.
-        "ConfigMap" => json::map(&object.json, "/data").iter().any(|(port, to)| {
-            port.parse::<u16>().is_ok()
-                && to.as_str().is_some_and(|to| to.starts_with(&format!("{namespace}/{service}:")))
-        }),
-        kind if kind.contains("Route") || GATEWAYS.contains(&kind) => {
-            let names_service = |key: &str, text: &str| {
-                ["name", "serviceName", "host", "service"].contains(&key)
-                    && text.split('.').next() == Some(service)
-            };
-            // From elsewhere a route names the namespace too, beside the name or in a host such as
-            // `redis.shop.svc`.
-            let names_namespace = |key: &str, text: &str| {
-                (key, text) == ("namespace", namespace)
-                    || text.split(['.', ':']).nth(1) == Some(namespace)
-            };
-            any_field(&object.json["spec"], &names_service)
-                && (object.namespace() == namespace
-                    || any_field(&object.json["spec"], &names_namespace))
-                || kind == "ServiceExport"
-                    && (object.namespace(), object.name()) == (namespace, service)
-        }
-        _ => false,
+    let kind = object.kind();
+    if kind == "ConfigMap" {
+        return publishes_port(object, namespace, service);
     }
+    if !kind.contains("Route") && !GATEWAY_KINDS.contains(&kind) {
+        return false;
+    }
+
+    let is_in_namespace = object.namespace() == namespace;
+    if kind == "ServiceExport" && is_in_namespace && object.name() == service {
+        return true;
+    }
+
+    // A route in another namespace must name the namespace of the Service too.
+    let spec = &object.json["spec"];
+    if !any_field(spec, &|key, text| names_service(key, text, service)) {
+        return false;
+    }
+    is_in_namespace || any_field(spec, &|key, text| names_namespace(key, text, namespace))
 }
 
+/// Whether the ConfigMap has an entry by which ingress-nginx publishes a port of the Service:
+/// `"6379": namespace/service:port`.
+fn publishes_port(config_map: &Object, namespace: &str, service: &str) -> bool {
+    let prefix = format!("{namespace}/{service}:");
+    json::map(&config_map.json, "/data").iter().any(|(port, target)| {
+        port.parse::<u16>().is_ok() && target.as_str().is_some_and(|text| text.starts_with(&prefix))
+    })
+}
+
+/// Whether a field of a route names the Service, alone or as the first label of a host.
+fn names_service(key: &str, text: &str, service: &str) -> bool {
+    ["name", "serviceName", "host", "service"].contains(&key)
+        && text.split('.').next() == Some(service)
+}
+
+/// Whether a field of a route names the namespace, alone or in a host such as `redis.shop.svc`.
+fn names_namespace(key: &str, text: &str, namespace: &str) -> bool {
+    (key == "namespace" && text == namespace) || text.split(['.', ':']).nth(1) == Some(namespace)
+}
+
+/// Whether `matches` accepts the key and the text of a string field at any depth.
 fn any_field(value: &Value, matches: &impl Fn(&str, &str) -> bool) -> bool {
     match value {
         Value::Object(fields) => fields.iter().any(|(key, value)| {

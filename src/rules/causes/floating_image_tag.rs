@@ -1,4 +1,4 @@
-//! The image has no version.
+//! The image's tag names no version, so a restart may pull another one.
 
 use crate::{
     manifest::ImageRef,
@@ -20,37 +20,36 @@ pub(super) const RULE: Rule = Rule {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let image = &facts.redis.server.id.image;
     let has_no_number = image.is_official() && image.digest.is_none() && image.major().is_none();
-    let is_floating = (image.is_latest() || has_no_number) && facts.is_persistent();
+    let is_floating = image.is_latest() || has_no_number;
+    if !is_floating || !facts.is_persistent() {
+        return None;
+    }
+
     // Compose has one host, which keeps its image until the user pulls.
     let is_started_by_hand =
         facts.object().is_some_and(|object| object.is_of_compose() && !object.runs_unattended());
-    is_floating.then(|| {
-        facts
-            .warn_at(
-                "image",
-                "a restart may bring another major version, whose files the old one cannot read: \
-                 the image has no version",
-            )
-            .hint_if(is_started_by_hand)
-            .fix(fix(image))
-    })
+    let why = "a restart may bring another major version, whose files the old one cannot read: \
+               the image has no version";
+    Some(facts.warn_at("image", why).hint_if(is_started_by_hand).fix(pinning_advice(image)))
 }
 
-/// Another image has other paths, users and variables, and an older version may not read the files.
-fn fix(image: &ImageRef) -> String {
-    let name = format!("{}/{}", image.registry, image.repository);
-    let name = name.trim_start_matches("docker.io/").trim_start_matches("library/");
-    if (ImageRef { tag: Some("7".into()), ..image.clone() }).withdrawn_to().is_some() {
+/// Returns the advice to pin the version that runs now. It suggests no other image, which would
+/// have other paths, users and variables, and no fixed version, which may not read the files.
+fn pinning_advice(image: &ImageRef) -> String {
+    let full_name = format!("{}/{}", image.registry, image.repository);
+    let name = full_name.trim_start_matches("docker.io/").trim_start_matches("library/");
+
+    let with_any_version = ImageRef { tag: Some("7".into()), ..image.clone() };
+    if with_any_version.withdrawn_to().is_some() {
         return format!(
             "Pin the image that runs now by its digest, as `{name}@sha256:…`: its publisher has \
              withdrawn all version tags."
         );
     }
-    let variant = image
-        .tag
-        .as_deref()
-        .filter(|tag| *tag != "latest")
-        .map(|tag| format!("-{tag}"))
-        .unwrap_or_default();
+
+    let variant = match image.tag.as_deref() {
+        None | Some("latest") => String::new(),
+        Some(tag) => format!("-{tag}"),
+    };
     format!("Name the version that runs now, as `{name}:VERSION{variant}`. `INFO server` shows it.")
 }

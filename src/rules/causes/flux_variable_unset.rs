@@ -1,4 +1,6 @@
-//! A change uses a Flux variable that has no value. `gate` finds it.
+//! A change uses a Flux variable that has no value.
+//!
+//! The `gate` command detects this itself, so the rule has only its texts.
 
 use crate::{rules::Rule, verdicts::rule_ids};
 

@@ -27,26 +27,46 @@ pub(in crate::rules) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// The cause that is reported when Redis is killed before its final save.
+pub(super) const KILLED: &str =
+    "Redis was killed before it could save: SIGTERM did not end it within its grace period";
+
+/// How fast a fast core saves a data set of small keys.
+const SAVED_BYTES_PER_SECOND: u64 = 100 << 20;
+
+/// Kubernetes' default for `terminationGracePeriodSeconds`.
+const DEFAULT_GRACE_SECONDS: u64 = 30;
+
+/// The shortest grace period that a repair sets.
+const MIN_REPAIRED_GRACE_SECONDS: u64 = 60;
+
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     if context.limit(Limit::GracePeriod).is_some() {
-        let explanation = context
-            .explain("the grace period may end before Redis has saved a full data set")
-            .predicted();
-        return Some(advise(context, explanation));
+        let why = "the grace period may end before Redis has saved a full data set";
+        return Some(point_at_grace_period(context, context.explain(why).predicted()));
     }
-    context.restarted_shard().filter(|shard| !shard.persistence.append_only)?;
-    context.observation.faults.iter().find(|fault| fault.outlived_grace)?;
-    context.observation.event.filter(|event| event.spec().graceful)?;
-    let log = context.old_log().filter(|log| {
-        logs::final_save(log).is_none()
-            && !log.has(Logged::FinalSaveFailed)
-            && !log.has(Logged::Exits)
-    })?;
+
+    let needs_final_save = !context.restarted_shard()?.persistence.append_only;
+    let was_killed = context.observation.faults.iter().any(|fault| fault.outlived_grace);
+    let is_graceful_stop = context.observation.event?.spec().graceful;
+    if !(needs_final_save && was_killed && is_graceful_stop) {
+        return None;
+    }
+
+    let log = context.old_log()?;
+    let has_finished = logs::final_save(log).is_some()
+        || log.has(Logged::FinalSaveFailed)
+        || log.has(Logged::Exits);
+    if has_finished {
+        return None;
+    }
+
     let line = log.find(Logged::FinalSave).or_else(|| log.find(Logged::Sigterm))?;
-    Some(advise(context, context.explain(KILLED).quote(line)))
+    Some(point_at_grace_period(context, context.explain(KILLED).quote(line)))
 }
 
-fn advise(context: &Context<'_>, explanation: Explanation) -> Explanation {
+/// Adds the line of the grace period, and for Compose a fix that uses its name for the field.
+fn point_at_grace_period(context: &Context<'_>, explanation: Explanation) -> Explanation {
     let explanation = explanation.at(context.field("terminationGracePeriodSeconds"));
     if context.facts.is_compose(context.server()) {
         explanation.fix("Raise `stop_grace_period`.")
@@ -55,35 +75,29 @@ fn advise(context: &Context<'_>, explanation: Explanation) -> Explanation {
     }
 }
 
-pub(super) const KILLED: &str =
-    "Redis was killed before it could save: SIGTERM did not end it within its grace period";
-
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let bytes = facts
-        .redis
-        .maxmemory()
-        .flatten()
-        .filter(|_| facts.is_persistent() && facts.persistence() == Some((false, true)))?;
-    let why = format!(
-        "the grace period of {} s may end before Redis has saved {}",
-        grace(facts),
-        size(bytes)
-    );
-    (grace(facts) < bytes / SAVED_PER_SECOND)
-        .then(|| facts.warn_at("terminationGracePeriodSeconds", why))
+    let maxmemory = facts.redis.maxmemory().flatten()?;
+    let (append_only, saves_snapshots) = facts.persistence()?;
+    let needs_final_save = facts.is_persistent() && saves_snapshots && !append_only;
+    let grace = grace_seconds(facts);
+    if !needs_final_save || grace >= maxmemory / SAVED_BYTES_PER_SECOND {
+        return None;
+    }
+
+    let why =
+        format!("the grace period of {grace} s may end before Redis has saved {}", size(maxmemory));
+    Some(facts.warn_at("terminationGracePeriodSeconds", why))
 }
 
+/// Triples the grace period, or the estimated time of a full save if that is longer.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let needed = facts.redis.maxmemory().flatten().unwrap_or(0) / SAVED_PER_SECOND;
-    Some(vec![facts.set_in_pod(
-        "terminationGracePeriodSeconds",
-        grace(facts).max(needed).saturating_mul(3).max(60),
-    )?])
+    let save_seconds = facts.redis.maxmemory().flatten().unwrap_or(0) / SAVED_BYTES_PER_SECOND;
+    let tripled = grace_seconds(facts).max(save_seconds).saturating_mul(3);
+    let new_grace = tripled.max(MIN_REPAIRED_GRACE_SECONDS);
+    Some(vec![facts.set_in_pod("terminationGracePeriodSeconds", new_grace)?])
 }
 
-/// Bytes of small keys that a fast core saves.
-const SAVED_PER_SECOND: u64 = 100 << 20;
-
-fn grace(facts: &Facts<'_>) -> u64 {
-    facts.value("terminationGracePeriodSeconds").and_then(Value::as_u64).unwrap_or(30)
+fn grace_seconds(facts: &Facts<'_>) -> u64 {
+    let written = facts.value("terminationGracePeriodSeconds").and_then(Value::as_u64);
+    written.unwrap_or(DEFAULT_GRACE_SECONDS)
 }

@@ -1,10 +1,10 @@
-//! A pod asks for a failover at its end, while its Redis still takes writes.
+//! A terminating pod asks the Sentinels for a failover while its Redis still takes writes.
 
 use crate::{
     manifest::{Place, roles::Server},
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
-        observation::{Observation, WriteOutcome},
+        observation::{Observation, Shard, WriteOutcome},
         result::SymptomKind,
         view::View,
         wordings::Logged,
@@ -26,46 +26,61 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    matches!(context.symptom.kind, SymptomKind::LostInFlight { .. })
-        .then(|| lossy_handover(context.facts, context.observation))?
+    if !matches!(context.symptom.kind, SymptomKind::LostInFlight { .. }) {
+        return None;
+    }
+    lossy_handover(context.facts, context.observation)
 }
 
-/// The settings may allow the loss, which a planned stop does not need.
+/// Reports the loss even if the settings allow it, because a planned stop need not lose writes.
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let found = lossy_handover(facts, observation).filter(|_| !observation.is_upgrade());
-    Vec::from_iter(found.map(|found| Explanation {
-        why: format!("Writes acknowledged during the event were lost: {}", found.why),
-        ..found
-    }))
+    if observation.is_upgrade() {
+        return Vec::new();
+    }
+    let Some(explanation) = lossy_handover(facts, observation) else { return Vec::new() };
+
+    let why = format!("Writes acknowledged during the event were lost: {}", explanation.why);
+    vec![Explanation { why, ..explanation }]
 }
 
+/// Explains writes that were lost during a graceful stop, if the pod itself asked for the failover.
 pub(super) fn lossy_handover(facts: &Facts<'_>, observation: &Observation) -> Option<Explanation> {
     let event = observation.event.filter(|event| event.spec().graceful)?;
-    let (shard, server) = facts.masters(observation).into_iter().find(|(shard, _)| {
-        shard.read_back.as_ref().is_some_and(|read| read.lost == 0)
-            && shard.writes.iter().any(|writes| writes.outcome == WriteOutcome::Lost)
-    })?;
-    observation.views.iter().flat_map(View::masters).find(|(master, _)| master.pod != shard.pod)?;
-    let (command, hook) = (
-        in_pod(facts, server, |own| failover_command(facts, own)),
-        in_pod(facts, server, |own| facts.field(own, "lifecycle/preStop")),
-    );
+    let masters = facts.masters(observation);
+    let (shard, server) = masters.into_iter().find(|(shard, _)| lost_only_new_writes(shard))?;
+    let mut later_masters = observation.views.iter().flat_map(View::masters);
+    let has_failed_over = later_masters.any(|(master, _)| master.pod != shard.pod);
+    if !has_failed_over {
+        return None;
+    }
+
+    let command = find_in_pod(facts, server, |server| failover_command(facts, server));
+    let hook = find_in_pod(facts, server, |server| facts.field(server, "lifecycle/preStop"));
     let request = observation.logged(Logged::FailoverRequested);
-    // A Sentinel that logs to a file, or only warnings, does not show the request.
-    let place = if observation.logged(Logged::SentinelId).is_some() {
-        request.and(command.or(hook))
+
+    // A Sentinel that logs to a file, or only warnings, does not show the request. Without its log,
+    // the manifests must have both a hook and the command.
+    let has_sentinel_log = observation.logged(Logged::SentinelId).is_some();
+    let place = if has_sentinel_log && request.is_some() {
+        command.or(hook)?
+    } else if !has_sentinel_log && hook.is_some() {
+        command?
     } else {
-        hook.and(command)
-    }?;
-    let explanation = Explanation::new(
-        server,
-        "the pod asks the Sentinels for a failover while its Redis still takes writes",
-    );
-    Some(Explanation { event: Some(event), ..explanation.at(place).quote(request) })
+        return None;
+    };
+
+    let why = "the pod asks the Sentinels for a failover while its Redis still takes writes";
+    Some(Explanation::new(server, why).at(place).quote(request).of_event(event))
 }
 
-/// The first line that is found for the server or for a Sentinel beside it.
-fn in_pod(
+/// Whether the shard kept all writes from before the event, and lost some from during the event.
+fn lost_only_new_writes(shard: &Shard) -> bool {
+    shard.read_back.as_ref().is_some_and(|read_back| read_back.lost == 0)
+        && shard.writes.iter().any(|writes| writes.outcome == WriteOutcome::Lost)
+}
+
+/// Returns the first location that `find` gives for the server or for a Sentinel in its pod.
+fn find_in_pod(
     facts: &Facts<'_>,
     server: &Server,
     find: impl Fn(&Server) -> Option<Place>,
@@ -73,7 +88,7 @@ fn in_pod(
     facts.roles.servers().filter(|other| other.id.workload == server.id.workload).find_map(find)
 }
 
-/// The line of a hook or a trap that asks for a failover.
+/// Returns the location of `SENTINEL FAILOVER` in the server's `preStop` hook or in a shell trap.
 fn failover_command(facts: &Facts<'_>, server: &Server) -> Option<Place> {
     let scripts = facts.scripts(server);
     let script = scripts.last()?;

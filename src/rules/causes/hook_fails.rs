@@ -4,7 +4,7 @@ use crate::{
     manifest::{
         Container,
         json::{list, text},
-        roles::{Command, commands_of},
+        roles::{Command, Server, commands_of},
     },
     rules::{
         Facts, Rule, StandIn,
@@ -28,79 +28,120 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// The exit codes of a process that was stopped from outside: a clean exit, SIGKILL and SIGTERM.
+const STOPPED_EXIT_CODES: [i32; 3] = [0, 137, 143];
+
+/// The result of a failed hook, as far as the kubelet's event reports it. A current kubelet reports
+/// neither field.
+struct HookOutcome<'m> {
+    exit_code: Option<&'m str>,
+    /// The line of the hook's output that names the error.
+    error: Option<&'m str>,
+}
+
+impl<'m> HookOutcome<'m> {
+    /// Reads the message of the event, and leaves out the hook's command.
+    fn parse(message: &'m str) -> Self {
+        let exit = message.rsplit_once("' exited with ").and_then(|(_, rest)| rest.split_once(':'));
+        let (exit_code, output) = match exit {
+            Some((code, output)) => (Some(code), output),
+            None => (None, message.split_once(": ").map_or("", |(_, output)| output)),
+        };
+
+        let error = output
+            .lines()
+            .map(str::trim)
+            .find(|line| !line.is_empty() && !line.starts_with("Warning: Using a password"));
+        Self { exit_code, error }
+    }
+
+    /// Whether the hook got SIGKILL, or nothing is known about its end.
+    fn may_be_killed(&self) -> bool {
+        match self.exit_code {
+            Some(code) => code == "137",
+            None => self.error.is_none(),
+        }
+    }
+}
+
+/// Explains a pod that is down because its `postStart` hook fails.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Crash, ProblemKind::NotReady])?;
     // With any other exit code the process failed by itself, and the hook with it.
-    context
-        .member()
-        .filter(|member| matches!(member.last_exit, None | Some((_, 0 | 137 | 143))))?;
-    let is_its = |sign: &&Sign<'_>| matches!(sign.kind, SignKind::FailedHook("postStart", warning) if warning.object == problem.pod);
-    explain_sign(context.facts, signs::all(context.observation).iter().find(is_its)?)
+    if let Some((_, exit_code)) = &context.member()?.last_exit
+        && !STOPPED_EXIT_CODES.contains(exit_code)
+    {
+        return None;
+    }
+
+    let all_signs = signs::all(context.observation);
+    let sign = all_signs.iter().find(|sign| is_failed_post_start(sign, &problem.pod))?;
+    explain_sign(context.facts, sign)
 }
 
-/// Of a script, only the name is known here.
-fn may_shut_down(command: &Command) -> bool {
-    command.is_given("shutdown") || command.words.iter().any(|word| word.ends_with("shutdown.sh"))
+fn is_failed_post_start(sign: &Sign<'_>, pod: &str) -> bool {
+    matches!(sign.kind, SignKind::FailedHook("postStart", warning) if warning.object == pod)
 }
 
 fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::FailedHook(hook, warning) = sign.kind else { return None };
-    let (code, error) = outcome(&warning.message);
-    let with_code = code.map(|code| format!(" with exit code {code}")).unwrap_or_default();
-    let explanation =
-        sign.explain(facts, format!("the {hook} hook of {} fails{with_code}", sign.who()));
-    let explanation = explanation.at(sign.field(facts, &format!("/lifecycle/{hook}"))).quote(error);
+    let outcome = HookOutcome::parse(&warning.message);
+    let exit_note = match outcome.exit_code {
+        Some(code) => format!(" with exit code {code}"),
+        None => String::new(),
+    };
+    let why = format!("the {hook} hook of {} fails{exit_note}", sign.who());
+    let place = sign.field(facts, &format!("/lifecycle/{hook}"));
+    let explanation = sign.explain(facts, why).at(place).quote(outcome.error);
     let Some(container) = sign.spec(facts) else { return Some(explanation) };
+
+    // The hook may fail only because the stand-in for its image lacks a program.
     let stand_in = StandIn::observed(sign.observation, text(container.json, "/image"));
     if let Some(lack) = stand_in.and_then(|stand_in| stand_in.lacks_tool(warning.message.lines())) {
         let why = format!("the {hook} hook of {} was not tested: it fails here", sign.who());
         return Some(Explanation { why, ..explanation.fails(lack.into()) });
     }
+
     if hook == "postStart" {
         return Some(explanation.fix(
             "Let the hook wait until Redis answers: it starts at the same time. Check its \
              command, port and password.",
         ));
     }
+
     // A hook that shuts Redis down is killed with its container.
     let commands = commands_of(list(container.json, "/lifecycle/preStop/exec/command"));
-    let ends_itself = commands.iter().any(may_shut_down)
-        && matches!((code, error), (Some("137"), _) | (None, None));
+    let ends_itself = commands.iter().any(may_shut_down) && outcome.may_be_killed();
     // When all pods stop at once, none can take over.
     let has_no_peer =
         sign.observation.event.is_some_and(|event| event.spec().needs == Needs::SeveralPods);
     let explanation = explanation.hint_if(ends_itself || has_no_peer);
-    Some(if sentinel_ends_first(facts, &container, &warning.message) {
-        explanation.fix(
+
+    if sentinel_ends_first(facts, &container, &warning.message) {
+        return Some(explanation.fix(
             "The Sentinel of the pod has no hook, so it ends first. Give it a `preStop` hook that \
              waits until the failover is done.",
-        )
-    } else {
-        explanation
-    })
+        ));
+    }
+    Some(explanation)
 }
 
-/// The exit code and the line of output that names the error. The command is left out, and a
-/// current kubelet reports none of them.
-fn outcome(message: &str) -> (Option<&str>, Option<&str>) {
-    let exit = message.rsplit_once("' exited with ").and_then(|(_, rest)| rest.split_once(':'));
-    let output = exit.or_else(|| message.split_once(": ")).map_or("", |(_, output)| output);
-    (
-        exit.map(|(code, _)| code),
-        output
-            .lines()
-            .map(str::trim)
-            .find(|line| !line.is_empty() && !line.starts_with("Warning: Using a password")),
-    )
+/// Whether the command may shut Redis down. A script is judged by its name, as it is not read here.
+fn may_shut_down(command: &Command) -> bool {
+    command.is_given("shutdown") || command.words.iter().any(|word| word.ends_with("shutdown.sh"))
 }
 
-/// Whether the error names the port of a Sentinel in the same pod that gets SIGTERM at once.
-fn sentinel_ends_first(facts: &Facts<'_>, hooked: &Container<'_>, message: &str) -> bool {
-    facts.roles.sentinels.iter().map(|sentinel| &sentinel.server).any(|server| {
-        server.id.workload == hooked.workload.object.key()
-            && message.contains(&format!(":{}: Connection refused", server.port))
-            && facts.container(server).is_some_and(|own| {
-                own.json["lifecycle"]["preStop"].is_null() && own.json["restartPolicy"].is_null()
-            })
-    })
+/// Whether the hook's error names the port of a Sentinel in the same pod that gets SIGTERM at once.
+fn sentinel_ends_first(facts: &Facts<'_>, container: &Container<'_>, message: &str) -> bool {
+    let sentinels = facts.roles.sentinels.iter().map(|sentinel| &sentinel.server);
+    sentinels
+        .filter(|server| server.id.workload == container.workload.object.key())
+        .filter(|server| message.contains(&format!(":{}: Connection refused", server.port)))
+        .any(|server| gets_sigterm_at_once(facts, server))
+}
+
+/// Whether the server has no `preStop` hook, and is no native sidecar, which would stop last.
+fn gets_sigterm_at_once(facts: &Facts<'_>, server: &Server) -> bool {
+    let Some(container) = facts.container(server) else { return false };
+    container.json["lifecycle"]["preStop"].is_null() && container.json["restartPolicy"].is_null()
 }

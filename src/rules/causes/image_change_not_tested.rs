@@ -1,4 +1,4 @@
-//! One program stood in for the old and the new image.
+//! An image change was not tested, because the same local program ran in place of both images.
 
 use crate::{
     rules::{Rule, context::Context, explanation::Explanation},
@@ -17,9 +17,9 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    (context.symptom.kind == SymptomKind::SameStandIn).then(|| {
-        context
-            .explain(format!("the new image was not tested: {}", context.symptom.text))
-            .at(context.field("image"))
-    })
+    if context.symptom.kind != SymptomKind::SameStandIn {
+        return None;
+    }
+    let why = format!("the new image was not tested: {}", context.symptom.text);
+    Some(context.explain(why).at(context.field("image")))
 }

@@ -1,4 +1,4 @@
-//! A Sentinel, replica or proxy could not run.
+//! A Sentinel, replica or proxy could not run, because its image is not available.
 
 use crate::{
     rules::{Rule, context::Context, explanation::Explanation},
@@ -17,17 +17,11 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let SymptomKind::LeftOut { part } = context.symptom.kind else { return None };
-    let (workload, _, image) = context.observation.left_out.get(part)?;
-    let workload = context
-        .facts
-        .set
-        .all
-        .workloads()
-        .find(|candidate| candidate.object.key().to_string() == *workload)?;
+    let (workload_key, _, image) = context.observation.left_out.get(part)?;
+    let mut workloads = context.facts.set.all.workloads();
+    let workload = workloads.find(|workload| workload.object.key().to_string() == *workload_key)?;
     let container = workload.containers().find(|container| container.json["image"] == *image)?;
-    Some(
-        context
-            .explain(format!("the {}", context.symptom.text))
-            .about(workload.object, &format!("{}/image", container.pointer)),
-    )
+
+    let why = format!("the {}", context.symptom.text);
+    Some(context.explain(why).about(workload.object, &format!("{}/image", container.pointer)))
 }

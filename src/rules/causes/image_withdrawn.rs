@@ -1,6 +1,9 @@
 //! The publisher has removed the image's tag.
 
-use crate::rules::{Facts, Rule, explanation::Explanation};
+use crate::{
+    manifest::roles::Server,
+    rules::{Facts, Rule, explanation::Explanation},
+};
 
 pub(super) const RULE: Rule = Rule {
     id: "image-withdrawn",
@@ -17,31 +20,35 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-/// Any container keeps its pod from being ready, so the image of an exporter counts too.
+/// Checks the pod of Redis, and those of the Sentinels that have a workload of their own.
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let sentinels = facts
-        .sentinels()
-        .into_iter()
-        .map(|sentinel| &sentinel.server)
-        .filter(|server| server.id.workload != facts.redis.server.id.workload);
-    let explain = |server| {
-        let mut containers =
-            facts.container(server).into_iter().chain(facts.workload(server)?.containers());
-        let (copy, container) = containers
-            .find_map(|container| Some((container.image().withdrawn_to()?, container)))?;
-        let why = format!(
-            "the next pull of {} would fail: its publisher has withdrawn all version tags",
-            container.image()
-        );
-        let fix = format!(
-            "Use `{copy}` for now; it gets no updates. Then move to a maintained image, and mind \
-             its paths and variables."
-        );
-        Some(
-            Explanation::new(server, why)
-                .about(container.workload.object, &format!("{}/image", container.pointer))
-                .fix(fix),
-        )
-    };
-    [&facts.redis.server].into_iter().chain(sentinels).filter_map(explain).collect()
+    let redis = &facts.redis.server;
+    let mut explanations = Vec::from_iter(explain_withdrawn_image(facts, redis));
+    for sentinel in facts.sentinels() {
+        if sentinel.server.id.workload != redis.id.workload {
+            explanations.extend(explain_withdrawn_image(facts, &sentinel.server));
+        }
+    }
+    explanations
+}
+
+/// Explains the first withdrawn image in the server's pod, beginning with the server's own. Any
+/// container can keep its pod from being ready, so the image of an exporter counts too.
+fn explain_withdrawn_image(facts: &Facts<'_>, server: &Server) -> Option<Explanation> {
+    let mut containers = Vec::from_iter(facts.container(server));
+    containers.extend(facts.workload(server)?.containers());
+    let (container, legacy_copy) = containers
+        .iter()
+        .find_map(|container| Some((container, container.image().withdrawn_to()?)))?;
+
+    let why = format!(
+        "the next pull of {} would fail: its publisher has withdrawn all version tags",
+        container.image()
+    );
+    let fix = format!(
+        "Use `{legacy_copy}` for now; it gets no updates. Then move to a maintained image, and \
+         mind its paths and variables."
+    );
+    let image_pointer = format!("{}/image", container.pointer);
+    Some(Explanation::new(server, why).about(container.workload.object, &image_pointer).fix(fix))
 }

@@ -1,7 +1,7 @@
 //! Masters that do not know each other share a Service or a claim.
 
 use crate::{
-    manifest::roles::Volume,
+    manifest::{Object, roles::Volume},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         observation::Observation,
@@ -26,55 +26,54 @@ pub(super) const RULE: Rule = Rule {
 
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
     let server = &facts.redis.server;
-    let masters = observation
-        .before
-        .view
-        .masters()
-        .filter(|(member, _)| member.workload == server.id.workload.to_string())
-        .count();
+    let view = &observation.before.view;
+    let workload = server.id.workload.to_string();
+    let masters = view.masters().filter(|(member, _)| member.workload == workload).count();
     if observation.topology != Topology::Independent || masters < 2 {
         return Vec::new();
     }
-    let own_folder = facts.workload(server).is_some_and(|workload| {
-        workload.object.at(&format!("{}/subPathExpr", facts.redis.data.mount)).is_some()
-    });
-    let same_files = !own_folder
-        && observation
-            .shards
-            .windows(2)
-            .all(|pair| pair[0].persistence.directory == pair[1].persistence.directory);
-    let risk = match (
-        &facts.redis.data.volume,
-        server.services.iter().find(|service| !service.headless),
-    ) {
-        (Volume::Claim { name, .. }, _) if same_files => {
-            format!("on claim {name}: they may overwrite each other's files")
-        }
-        (_, Some(service)) => {
-            format!("behind Service {}: a client may not find what it wrote", service.key.name)
-        }
-        _ => return Vec::new(),
-    };
-    let explanation = Explanation::new(
-        server,
-        format!("the {masters} replicas of the workload are independent masters {risk}"),
-    );
-    vec![
-        explanation
-            .at(facts.workload_field(server, "/spec/replicas"))
-            .roles(&observation.before.view)
-            .predicted()
-            .endangers_data(),
-    ]
+    let Some(risk) = describe_risk(facts, observation) else { return Vec::new() };
+
+    let why = format!("the {masters} replicas of the workload are independent masters {risk}");
+    let place = facts.workload_field(server, "/spec/replicas");
+    vec![Explanation::new(server, why).at(place).roles(view).predicted().endangers_data()]
+}
+
+/// Names the claim or the Service that the masters share, with the consequence. Returns `None` if
+/// they share neither.
+fn describe_risk(facts: &Facts<'_>, observation: &Observation) -> Option<String> {
+    let server = &facts.redis.server;
+    let has_own_folder =
+        facts.workload(server).is_some_and(|workload| has_folder_per_pod(facts, workload.object));
+    let has_same_directory = observation
+        .shards
+        .windows(2)
+        .all(|pair| pair[0].persistence.directory == pair[1].persistence.directory);
+    if let Volume::Claim { name, .. } = &facts.redis.data.volume
+        && has_same_directory
+        && !has_own_folder
+    {
+        return Some(format!("on claim {name}: they may overwrite each other's files"));
+    }
+
+    let service = server.services.iter().find(|service| !service.headless)?;
+    Some(format!("behind Service {}: a client may not find what it wrote", service.key.name))
+}
+
+/// Whether the data volume is mounted with `subPathExpr`, which can give each pod its own folder.
+fn has_folder_per_pod(facts: &Facts<'_>, workload: &Object) -> bool {
+    workload.at(&format!("{}/subPathExpr", facts.redis.data.mount)).is_some()
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_split = facts.pods() > 1
-        && !facts.redis.replicates
-        && facts.known("cluster-enabled", "no")? == "no"
-        && !facts.is_watched();
-    let service =
-        facts.redis.server.services.iter().find(|service| is_split && !service.headless)?;
+    if facts.pods() <= 1 || facts.redis.replicates {
+        return None;
+    }
+    if facts.known("cluster-enabled", "no")? != "no" || facts.is_watched() {
+        return None;
+    }
+    let service = facts.redis.server.services.iter().find(|service| !service.headless)?;
+
     let why = format!(
         "the {} pods behind Service {} do not replicate: a client may not find what it wrote",
         facts.pods(),
@@ -84,56 +83,53 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
 }
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    split_by_upgrade(context).or_else(|| overwritten_files(context))
+    explain_split_by_upgrade(context).or_else(|| explain_overwritten_files(context))
 }
 
-/// An upgrade made several masters of one. Clients that reach a new one miss their data.
-fn split_by_upgrade(context: &Context<'_>) -> Option<Explanation> {
+/// Explains an upgrade that turned one master into several. Clients that reach a new master do not
+/// find their data.
+fn explain_split_by_upgrade(context: &Context<'_>) -> Option<Explanation> {
     let masters = context.observation.masters_split_by_upgrade().len();
-    let reached_another = context
+    let reached_another_pod = context
         .shard()
         .is_some_and(|shard| shard.read_back.as_ref().is_some_and(|read| read.pod != shard.pod));
-    if masters == 0 || !(reached_another || context.is(&[ProblemKind::SeveralMasters])) {
+    let explains_symptom = reached_another_pod || context.is(&[ProblemKind::SeveralMasters]);
+    if masters == 0 || !explains_symptom {
         return None;
     }
+
     let why = format!(
         "one master becomes {masters} independent masters, which do not replicate: a client may \
          not find what it wrote"
     );
-    Some(
-        context
-            .explain(why)
-            .at(context.facts.workload_field(context.server(), "/spec/replicas"))
-            .endangers_data(),
-    )
+    let place = context.facts.workload_field(context.server(), "/spec/replicas");
+    Some(context.explain(why).at(place).endangers_data())
 }
 
-/// Several masters wrote to the same files, and one of them lost its writes.
-fn overwritten_files(context: &Context<'_>) -> Option<Explanation> {
-    let source = context
-        .shard()
-        .filter(|shard| shard.persistence.storage == Storage::Claim)?
-        .persistence
-        .source
-        .as_ref()?;
-    let (facts, shards) = (context.facts, &context.observation.shards);
-    let first = &shards
-        .first()
-        .filter(|_| context.observation.topology == Topology::Independent)?
-        .persistence;
-    let is_shared = shards.iter().all(|shard| {
-        (&shard.persistence.source, &shard.persistence.within) == (&first.source, &first.within)
+/// Explains writes that were lost because several masters wrote to the same files.
+fn explain_overwritten_files(context: &Context<'_>) -> Option<Explanation> {
+    let facts = context.facts;
+    let shards = &context.observation.shards;
+    let has_several_masters =
+        context.observation.topology == Topology::Independent && shards.len() > 1;
+    let persistence = &context.shard()?.persistence;
+    if !has_several_masters || persistence.storage != Storage::Claim {
+        return None;
+    }
+    let claim = persistence.source.as_ref()?;
+
+    let first = &shards.first()?.persistence;
+    let share_directory = shards.iter().all(|shard| {
+        shard.persistence.source == first.source && shard.persistence.within == first.within
     });
-    let has_own_folder =
-        facts.object()?.at(&format!("{}/subPathExpr", facts.redis.data.mount)).is_some();
+    if !share_directory || !first.append_only || has_folder_per_pod(facts, facts.object()?) {
+        return None;
+    }
+
     let why = format!(
-        "the {} pods are independent masters and overwrite each other's files on {source}",
+        "the {} pods are independent masters and overwrite each other's files on {claim}",
         shards.len()
     );
-    (is_shared && !has_own_folder && first.append_only && shards.len() > 1).then(|| {
-        context
-            .explain(why)
-            .at(facts.workload_field(context.server(), "/spec/replicas"))
-            .endangers_data()
-    })
+    let place = facts.workload_field(context.server(), "/spec/replicas");
+    Some(context.explain(why).at(place).endangers_data())
 }

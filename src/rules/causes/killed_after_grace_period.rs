@@ -1,4 +1,4 @@
-//! A container runs until the end of its grace period.
+//! A container does not stop within its grace period, and is killed.
 
 use crate::{
     rules::{
@@ -21,31 +21,43 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
-    let member = sign.member.filter(|_| sign.kind == SignKind::Killed)?;
+    let member = sign.member?;
+    if sign.kind != SignKind::Killed {
+        return None;
+    }
+
+    // A StatefulSet starts the new pod only after the old one is gone.
     let prolongs_outage = facts.server_of(member).id.workload.kind == "StatefulSet"
         && sign.observation.before.view.replicas().next().is_none();
     let why = format!("{} did not end within its grace period, so it was killed", sign.who());
     let explanation = sign.explain(facts, why).hint_if(!sign.is_of_redis() && !prolongs_outage);
-    let logged = |meaning| sign.log()?.find(meaning);
-    Some(if let Some(line) = logged(Logged::FinalSaveFailed) {
-        explanation.quote(line).fix(
+    Some(add_fix(facts, sign, explanation))
+}
+
+/// Adds the fix for the cause of the delay, if the log or the manifests show that cause.
+fn add_fix(facts: &Facts<'_>, sign: &Sign<'_>, explanation: Explanation) -> Explanation {
+    let log = sign.log();
+    if let Some(line) = log.and_then(|log| log.find(Logged::FinalSaveFailed)) {
+        return explanation.quote(line).fix(
             "Redis does not exit until it has saved. Give it a writable data directory with free \
              space.",
-        )
-    } else if sign
-        .spec(facts)
-        .is_some_and(|container| container.json["lifecycle"]["preStop"].is_object())
-    {
-        explanation.at(sign.field(facts, "/lifecycle/preStop")).fix(
+        );
+    }
+
+    let container = sign.spec(facts);
+    if container.is_some_and(|container| container.json["lifecycle"]["preStop"].is_object()) {
+        return explanation.at(sign.field(facts, "/lifecycle/preStop")).fix(
             "The `preStop` hook counts towards the grace period. Shorten the hook, or raise the \
              period.",
-        )
-    } else if logged(Logged::Sigterm).is_some() {
-        let last = sign.log().and_then(|log| log.lines.last()).map(String::as_str);
-        explanation
-            .quote(last)
-            .fix("Raise the grace period: Redis waits for its replicas and saves before it exits.")
-    } else {
-        explanation
-    })
+        );
+    }
+
+    if let Some(log) = log
+        && log.has(Logged::Sigterm)
+    {
+        let last_line = log.lines.last().map(String::as_str);
+        let fix = "Raise the grace period: Redis waits for its replicas and saves before it exits.";
+        return explanation.quote(last_line).fix(fix);
+    }
+    explanation
 }

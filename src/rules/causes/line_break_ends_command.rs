@@ -25,28 +25,7 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-/// A server runs without the options, so a run may show no symptom.
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let mut found = Vec::new();
-    for server in facts.own_servers() {
-        let scripts = facts.scripts(server);
-        let Some((container, script)) = facts.container(server).zip(scripts.last()) else {
-            continue;
-        };
-        let Some(explanation) = explain(facts, &container, &script.start) else { continue };
-
-        let changes_data = |command: &Command| {
-            is_option(command.program()) && DATA_SETTINGS.iter().any(|name| command.is_given(name))
-        };
-        found.push(if script.start.iter().any(changes_data) {
-            explanation.fix(CAREFUL_FIX).endangers_data()
-        } else {
-            explanation
-        });
-    }
-    found
-}
-
+/// The settings that can lose existing data when they first take effect.
 const DATA_SETTINGS: [&str; 10] = [
     "appenddirname",
     "appendfilename",
@@ -63,7 +42,31 @@ const CAREFUL_FIX: &str = "Put the command on one line. If that turns on `append
                            `CONFIG SET appendonly yes` first; if it changes `dir` or a file name, \
                            copy the data. `replicaof` and `maxmemory` can delete keys.";
 
-/// A run sees such a set-up fail.
+/// Checks the start scripts of Redis and its Sentinels. A server starts without the lost options,
+/// so a test run may show no symptom.
+fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+    let mut explanations = Vec::new();
+    for server in facts.own_servers() {
+        let scripts = facts.scripts(server);
+        let Some(container) = facts.container(server) else { continue };
+        let Some(script) = scripts.last() else { continue };
+        let Some(mut explanation) = explain(facts, &container, &script.start) else { continue };
+
+        if script.start.iter().any(has_cut_off_data_setting) {
+            explanation = explanation.fix(CAREFUL_FIX).endangers_data();
+        }
+        explanations.push(explanation);
+    }
+    explanations
+}
+
+/// Whether the command is really a line of cut-off options, of which one affects the data.
+fn has_cut_off_data_setting(command: &Command) -> bool {
+    is_option(command.program()) && DATA_SETTINGS.iter().any(|name| command.is_given(name))
+}
+
+/// Checks the containers that set up a cluster. A test run needs no prediction for these, because
+/// it sees them fail.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let mut setups = facts
         .cluster_setups()
@@ -72,33 +75,36 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     setups.find_map(|setup| explain(facts, &setup, &Script::all_commands(facts.set, &setup)))
 }
 
+/// Explains the first line that begins with an option, if it follows a command of Redis.
 fn explain(
     facts: &Facts<'_>,
     container: &Container<'_>,
     commands: &[Command],
 ) -> Option<Explanation> {
-    let index = commands.iter().position(|rest| {
-        is_option(rest.program()) && begins_a_line(facts, container, rest.program())
+    // The shell takes the cut-off options for a command of their own.
+    let index = commands.iter().position(|command| {
+        is_option(command.program()) && begins_a_line(facts, container, command.program())
     })?;
-    let rest = &commands[index];
-    // A `$(…)` in that line is listed before it.
-    let cut = commands[..index]
-        .iter()
-        .rfind(|command| command.place != rest.place)
-        .filter(|command| is_of_redis(command))?;
+    let options = &commands[index];
 
-    // The value of an option may be a password.
-    let word = rest.program().split(['=', ' ']).next()?;
+    // A `$(…)` in the line of the options is listed before them, and is skipped here.
+    let cut_command = commands[..index].iter().rfind(|command| command.place != options.place)?;
+    if !is_redis_program(cut_command) {
+        return None;
+    }
+
+    // Show only the name of the option, because its value may be a password.
+    let option_name = options.program().split(['=', ' ']).next()?;
     let why = format!(
-        "a line break ends the command {} before `{word}`, so it runs without the rest of its \
-         arguments",
-        cut.program()
+        "a line break ends the command {} before `{option_name}`, so it runs without the rest of \
+         its arguments",
+        cut_command.program()
     );
-    let subject = container.workload.object.key().to_string();
-    Some(Explanation { subject, ..facts.warn(why).at(cut.place.clone()).fails(Source::Written) })
+    let explanation = facts.warn(why).at(cut_command.place.clone()).fails(Source::Written);
+    Some(Explanation { subject: container.workload.object.key().to_string(), ..explanation })
 }
 
-fn is_of_redis(command: &Command) -> bool {
+fn is_redis_program(command: &Command) -> bool {
     ["-server", "-sentinel", "-cli"]
         .iter()
         .any(|suffix| products::is_redis_with(command.program(), suffix))
@@ -108,7 +114,8 @@ fn is_option(word: &str) -> bool {
     word.starts_with("--")
 }
 
-/// Otherwise the word follows a variable whose value the files lack.
+/// Whether a line of the container's scripts begins with the word. If none does, the word only
+/// looks like a program because it follows a variable whose value is not in the files.
 fn begins_a_line(facts: &Facts<'_>, container: &Container<'_>, word: &str) -> bool {
     facts.has_script_line(container, |line| line.trim_start().starts_with(word))
 }

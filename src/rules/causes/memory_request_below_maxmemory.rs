@@ -22,15 +22,18 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (request, maxmemory) = (
-        Quantity::of(facts.value("resources/requests/memory")?).ok()?.units(),
-        facts.redis.maxmemory()??,
-    );
+    const REQUEST_FIELD: &str = "resources/requests/memory";
+    let request = Quantity::of(facts.value(REQUEST_FIELD)?).ok()?.units();
+    let maxmemory = facts.redis.maxmemory().flatten()?;
+    if request >= maxmemory {
+        return None;
+    }
+
     let why = format!(
         "a node under memory pressure would evict a full Redis early: it requests {} and \
          maxmemory is {}",
         size(request),
         size(maxmemory)
     );
-    (request < maxmemory).then(|| facts.warn_at("resources/requests/memory", why))
+    Some(facts.warn_at(REQUEST_FIELD, why))
 }

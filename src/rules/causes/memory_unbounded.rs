@@ -25,52 +25,49 @@ pub(in crate::rules) const RULE: Rule = Rule {
 const WHY: &str = "Redis may fill its node: it has neither maxmemory nor a memory limit";
 
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let is_unbounded = observation.filled(Fills::Memory)
-        && observation.capacity.as_ref().is_some_and(|capacity| {
-            capacity.maxmemory_bytes.or(capacity.memory_limit_bytes).is_none()
-        });
-    Vec::from_iter(
-        is_unbounded
-            .then(|| facts.warn_of("maxmemory", WHY).predicted().of_event(Event::MemoryFull)),
-    )
+    let Some(capacity) = &observation.capacity else { return Vec::new() };
+    let has_limit = capacity.maxmemory_bytes.is_some() || capacity.memory_limit_bytes.is_some();
+    if has_limit || !observation.filled(Fills::Memory) {
+        return Vec::new();
+    }
+    vec![facts.warn_of("maxmemory", WHY).predicted().of_event(Event::MemoryFull)]
 }
 
-/// A cache grows for ever, so `verify` reports it too.
+/// A cache grows without end, so `verify` reports it too, and not only `check`.
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let explanation = check(facts).filter(|_| facts.usage.kind() == Some(Use::Cache));
-    Vec::from_iter(
-        explanation.map(|explanation| {
-            explanation.fix("Set `maxmemory` and `maxmemory-policy allkeys-lru`.")
-        }),
-    )
+    if facts.usage.kind() != Some(Use::Cache) {
+        return Vec::new();
+    }
+    let Some(explanation) = check(facts) else { return Vec::new() };
+    vec![explanation.fix("Set `maxmemory` and `maxmemory-policy allkeys-lru`.")]
 }
 
-/// The advice for a cache.
+/// Returns edits that follow the advice for a cache, with an invented size.
 fn sketch(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    (facts.usage.kind() == Some(Use::Cache)).then_some(())?;
-    Some(
-        [
-            facts.configure("maxmemory", "16mb")?,
-            facts.configure("maxmemory-policy", "allkeys-lru")?,
-        ]
-        .concat(),
-    )
+    if facts.usage.kind() != Some(Use::Cache) {
+        return None;
+    }
+    let mut edits = facts.configure("maxmemory", "16mb")?;
+    edits.extend(facts.configure("maxmemory-policy", "allkeys-lru")?);
+    Some(edits)
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_unbounded = facts.redis.maxmemory()?.is_none()
-        && facts.redis.memory_limit(facts.set).is_none()
-        && facts.set.of_kind("LimitRange", &facts.redis.server.id.workload.namespace).is_empty();
-    let is_chosen = facts.redis.server.config.value("maxmemory") == Some("0")
-        && !facts.usage.is_written_cache();
-    is_unbounded.then(|| facts.warn_of("maxmemory", WHY).hint_if(is_chosen || !grows(facts)))
+    let server = &facts.redis.server;
+    let has_limit = facts.redis.maxmemory()?.is_some()
+        || facts.redis.memory_limit(facts.set).is_some()
+        || !facts.set.of_kind("LimitRange", &server.id.workload.namespace).is_empty();
+    if has_limit {
+        return None;
+    }
+
+    let is_deliberate =
+        server.config.value("maxmemory") == Some("0") && !facts.usage.is_written_cache();
+    Some(facts.warn_of("maxmemory", WHY).hint_if(is_deliberate || !grows(facts)))
 }
 
-/// Whether something shows that Redis is expected to fill up: a client that caches there, or an
-/// eviction policy.
+/// Whether Redis is expected to fill up: a client uses it as a cache, or it has an eviction policy.
 pub(super) fn grows(facts: &Facts<'_>) -> bool {
-    facts.usage.is_written_cache()
-        || facts
-            .known("maxmemory-policy", "noeviction")
-            .is_some_and(|policy| policy != "noeviction")
+    let policy = facts.known("maxmemory-policy", "noeviction");
+    facts.usage.is_written_cache() || policy.is_some_and(|policy| policy != "noeviction")
 }

@@ -18,54 +18,59 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// The largest edit distance that counts as a typing error.
+const MAX_EDITS: usize = 2;
+
+/// Common settings, separated by spaces. No other real setting is within [`MAX_EDITS`] of them.
+const COMMON_SETTINGS: &str = "appendonly appendfsync appendfilename dbfilename maxmemory \
+                               maxmemory-policy maxclients requirepass masterauth replicaof \
+                               protected-mode min-replicas-to-write min-replicas-max-lag \
+                               replica-priority replica-announce-ip cluster-enabled \
+                               cluster-node-timeout cluster-config-file tcp-keepalive databases \
+                               loglevel daemonize";
+
+/// A misspelt name in the configuration, and the setting that was meant.
+struct Misspelling<'a> {
+    written: &'a str,
+    meant: &'static str,
+}
+
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let (name, meant) = misspelt(context.facts)?;
-    Some(
-        super::container_does_not_start::refused(context, name)?
-            .fix(format!("Correct {name} to {meant}.")),
-    )
+    let Misspelling { written, meant } = find_misspelling(context.facts)?;
+    let crash = super::container_does_not_start::refused(context, written)?;
+    Some(crash.fix(format!("Correct {written} to {meant}.")))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (name, meant) = misspelt(facts)?;
-    let why =
-        format!("Redis would refuse to start: there is no setting {name}; did you mean {meant}?");
-    Some(facts.warn_of(name, why).fails(facts.start_source()))
+    let Misspelling { written, meant } = find_misspelling(facts)?;
+    let why = format!(
+        "Redis would refuse to start: there is no setting {written}; did you mean {meant}?"
+    );
+    Some(facts.warn_of(written, why).fails(facts.start_source()))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (name, meant) = misspelt(facts)?;
-    Some(
-        facts
-            .redis
-            .server
-            .config
-            .settings(name)
-            .iter()
-            .map(|setting| Edit::replace(&setting.place, "", name, meant))
-            .collect(),
-    )
+    let Misspelling { written, meant } = find_misspelling(facts)?;
+    let settings = facts.redis.server.config.settings(written);
+    Some(settings.iter().map(|setting| Edit::replace(&setting.place, "", written, meant)).collect())
 }
 
-/// Common settings that no other setting is within two letters of.
-const NAMES: &str = "appendonly appendfsync appendfilename dbfilename maxmemory maxmemory-policy \
-                     maxclients requirepass masterauth replicaof protected-mode \
-                     min-replicas-to-write min-replicas-max-lag replica-priority \
-                     replica-announce-ip cluster-enabled cluster-node-timeout cluster-config-file \
-                     tcp-keepalive databases loglevel daemonize";
-
-/// A name in the configuration, and the one that was meant.
-fn misspelt<'a>(facts: &Facts<'a>) -> Option<(&'a str, &'static str)> {
-    facts.redis.server.config.names().find_map(|name| Some((name, meant_setting(name)?)))
+fn find_misspelling<'a>(facts: &Facts<'a>) -> Option<Misspelling<'a>> {
+    let mut names = facts.redis.server.config.names();
+    names.find_map(|written| Some(Misspelling { written, meant: meant_setting(written)? }))
 }
 
-/// The setting that a name is a typing error for.
+/// Returns the common setting that `name` is a misspelling of, if any.
 pub(crate) fn meant_setting(name: &str) -> Option<&'static str> {
-    // Each letter that a setting lacks takes one edit.
-    let has_its_letters =
-        |known: &str| name.chars().filter(|letter| !known.contains(*letter)).count() <= 2;
-    let mut similar = NAMES.split(' ').filter(|known| {
-        *known != name && known.len().abs_diff(name.len()) <= 2 && has_its_letters(known)
-    });
-    similar.find(|known| (1..=2).contains(&strsim::damerau_levenshtein(name, known)))
+    COMMON_SETTINGS.split(' ').find(|setting| is_misspelling_of(name, setting))
+}
+
+fn is_misspelling_of(name: &str, setting: &str) -> bool {
+    if name == setting || name.len().abs_diff(setting.len()) > MAX_EDITS {
+        return false;
+    }
+
+    // Each letter that the setting lacks takes one edit. This is cheaper than the edit distance.
+    let foreign_letters = name.chars().filter(|letter| !setting.contains(*letter)).count();
+    foreign_letters <= MAX_EDITS && strsim::damerau_levenshtein(name, setting) <= MAX_EDITS
 }

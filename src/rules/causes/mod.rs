@@ -1,4 +1,8 @@
 //! The registry of rules. Each has one file.
+//!
+//! Each file defines a [`Rule`] for one cause of failure, and names its functions after the fields
+//! that they fill. `check` and `predict` read only the manifests, `confirm` explains a symptom of a
+//! test run, and `repair` returns the edits that fix the cause.
 
 mod acl_blocks_transaction_replay;
 mod append_only_file_ignored;
@@ -125,7 +129,7 @@ pub(super) const CONTAINER_DOES_NOT_START: Rule = container_does_not_start::RULE
 pub(super) const CLUSTER_NOT_FORMED: Rule = cluster_not_formed::RULE;
 pub(super) const SETTING_WITHOUT_EFFECT: Rule = setting_without_effect::RULE;
 
-/// The ids of the causes that are wrong roles themselves, or their direct effect.
+/// The ids of the rules that report wrong master and replica roles, or a direct effect of them.
 pub(super) const OF_ROLES: [&str; 9] = [
     clients_cannot_connect::RULE.id,
     independent_masters::RULE.id,
@@ -138,7 +142,7 @@ pub(super) const OF_ROLES: [&str; 9] = [
     too_few_replicas_to_write::RULE.id,
 ];
 
-/// The first rule that confirms a symptom explains it.
+/// All rules of this module. The order matters: the first rule that confirms a symptom explains it.
 pub(super) const RULES: &[Rule] = &[
     cluster_command_cut::RULE,
     cluster_not_formed::RULE,
@@ -253,23 +257,28 @@ pub(super) const RULES: &[Rule] = &[
     warning_event::RULE,
 ];
 
-/// The causes that the tags of images show.
+/// Returns the problems that the image tags alone show, each with its rule. `old` is the Redis that
+/// an upgrade replaces.
 pub(super) fn of_tags(
     facts: &Facts<'_>,
     old: Option<&Redis>,
 ) -> impl Iterator<Item = (&'static Rule, Explanation)> {
-    let format = old
-        .and_then(|old| data_format_unreadable::by_tags(facts, old))
-        .map(|found| (&data_format_unreadable::RULE, found));
-    let predict =
-        |rule: &'static Rule| (rule.predict)(facts).into_iter().map(move |found| (rule, found));
-    format
-        .into_iter()
-        .chain(predict(&image_withdrawn::RULE))
-        .chain(predict(&module_loaded_twice::RULE))
+    let mut problems: Vec<(&'static Rule, Explanation)> = Vec::new();
+    if let Some(old) = old
+        && let Some(explanation) = data_format_unreadable::by_tags(facts, old)
+    {
+        problems.push((&data_format_unreadable::RULE, explanation));
+    }
+
+    for rule in [&image_withdrawn::RULE, &module_loaded_twice::RULE] {
+        for explanation in (rule.predict)(facts) {
+            problems.push((rule, explanation));
+        }
+    }
+    problems.into_iter()
 }
 
-/// Whether this rule finds settings that are written and that Redis does not get.
+/// Whether the rule with this id reports settings that are in the manifests but never reach Redis.
 pub(super) fn is_about_ignored_setting(id: &str) -> bool {
     [
         config_file_not_read::RULE.id,

@@ -1,7 +1,7 @@
 //! The configuration loads a module that the image's entry point loads too.
 
 use crate::{
-    manifest::json::text,
+    manifest::{Container, json::text},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::wordings::Logged,
 };
@@ -26,41 +26,51 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let crash = super::container_does_not_start::logged(context, Logged::ModuleAborts)?;
-    let twice =
-        predict(context.facts).pop().filter(|_| !Logged::ModuleNotOpened.is_in(&crash.why))?;
-    Some(crash.at(twice.place))
+    if Logged::ModuleNotOpened.is_in(&crash.why) {
+        return None;
+    }
+    let prediction = explain_duplicate_module(context.facts)?;
+    Some(crash.at(prediction.place))
 }
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let server = &facts.redis.server;
-    let mut modules = server
-        .config
-        .settings("loadmodule")
-        .iter()
-        .filter_map(|setting| Some((setting.values.first()?, &setting.place)));
-    let twice = modules
-        .find(|(path, _)| server.id.image.loads_module(path))
-        .filter(|_| starts_by_entry_point(facts));
-    Vec::from_iter(twice.map(|(path, place)| {
-        facts
-            .warn(format!(
-                "Redis would not start: it loads the module {path} twice, because the entry point \
-                 of {} loads it too",
-                server.id.image
-            ))
-            .at(place.clone())
-    }))
+    Vec::from_iter(explain_duplicate_module(facts))
 }
 
-/// The entry point adds the modules only if it starts the server itself, and not a shell.
+/// Explains the first `loadmodule` line whose module the entry point loads too.
+fn explain_duplicate_module(facts: &Facts<'_>) -> Option<Explanation> {
+    let server = &facts.redis.server;
+    let image = &server.id.image;
+    let settings = server.config.settings("loadmodule");
+    let (path, place) = settings
+        .iter()
+        .filter_map(|setting| Some((setting.values.first()?, &setting.place)))
+        .find(|(path, _)| image.loads_module(path))?;
+    if !starts_by_entry_point(facts) {
+        return None;
+    }
+
+    let why = format!(
+        "Redis would not start: it loads the module {path} twice, because the entry point of \
+         {image} loads it too"
+    );
+    Some(facts.warn(why).at(place.clone()))
+}
+
+/// Whether the entry point starts the server itself, and not a shell. Only then does it add the
+/// modules.
 fn starts_by_entry_point(facts: &Facts<'_>) -> bool {
     let server = &facts.redis.server;
-    let is_direct = facts.container(server).is_some_and(|container| {
-        let first = text(container.json, "/args/0");
-        container.items("command").next().is_none()
-            && (first.starts_with('-')
-                || first.ends_with(".conf")
-                || first.ends_with("redis-server"))
-    });
-    is_direct || facts.may_run(server, |command| command.program() == "docker-entrypoint.sh")
+    facts.container(server).is_some_and(|container| passes_server_to_entry_point(&container))
+        || facts.may_run(server, |command| command.program() == "docker-entrypoint.sh")
+}
+
+/// Whether the container keeps the image's entry point, and gives it the arguments of the server.
+fn passes_server_to_entry_point(container: &Container<'_>) -> bool {
+    let keeps_entry_point = container.items("command").next().is_none();
+    let first_argument = text(container.json, "/args/0");
+    let is_for_server = first_argument.starts_with('-')
+        || first_argument.ends_with(".conf")
+        || first_argument.ends_with("redis-server");
+    keeps_entry_point && is_for_server
 }

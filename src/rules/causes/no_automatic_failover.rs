@@ -1,8 +1,12 @@
-//! Nothing can take over from the master.
+//! No replica is promoted when the master fails: there are no Sentinels, or the Redis Cluster
+//! cannot elect one.
 
 use crate::{
     rules::{Facts, Rule, context::Context, explanation::Explanation},
-    survival::view::{Member, Topology},
+    survival::{
+        observation::Fault,
+        view::{Member, Topology},
+    },
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -22,58 +26,58 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let fault = context.fault().filter(|_| context.is_not_promoted())?;
-    let before = &context.observation.before.view;
+    let fault = context.fault()?;
+    if !context.is_not_promoted() {
+        return None;
+    }
+
     let explanation = match context.observation.topology {
-        Topology::Replicated => context
-            .explain("this is plain replication, without Sentinels or any other automatic failover")
-            .at(context.replicaof()),
-        Topology::Cluster => {
-            let id = &context.member()?.redis()?.replication_id;
-            let is_left = |member: &Member| !fault.pods.contains(&member.pod);
-            let (why, fix) = if !before
-                .redis()
-                .any(|(member, redis)| redis.replication_id == *id && is_left(member))
-            {
-                (
-                    "the master's shard has no replica left",
-                    "Give each master a replica on another node.",
-                )
-            } else if context.view().masters().filter(|(member, _)| is_left(member)).count() * 2
-                <= before.masters().count()
-            {
-                (
-                    "the remaining masters are no majority of the cluster",
-                    "Spread at least three masters over different nodes.",
-                )
-            } else {
-                let place = context.setting("cluster-replica-no-failover").filter(|_| {
-                    context.server().config.is_on("cluster-replica-no-failover", false)
-                })?;
-                return Some(
-                    context
-                        .explain("cluster-replica-no-failover is on")
-                        .at(place)
-                        .fix("Remove `cluster-replica-no-failover`."),
-                );
-            };
-            context
-                .explain(why)
-                .fix(fix)
-                .at(context.facts.workload_field(context.server(), "/spec/replicas"))
+        Topology::Replicated => {
+            let why =
+                "this is plain replication, without Sentinels or any other automatic failover";
+            context.explain(why).at(context.replicaof())
         }
+        Topology::Cluster => explain_cluster(context, fault)?,
         _ => return None,
     };
     Some(explanation.roles(context.view()))
 }
 
+/// Explains why a Redis Cluster promoted no replica after this fault.
+fn explain_cluster(context: &Context<'_>, fault: &Fault) -> Option<Explanation> {
+    let before = &context.observation.before.view;
+    let replication_id = &context.member()?.redis()?.replication_id;
+    let survived = |member: &Member| !fault.pods.contains(&member.pod);
+    let replicas_field = context.facts.workload_field(context.server(), "/spec/replicas");
+
+    let mut shard = before.redis().filter(|(_, redis)| redis.replication_id == *replication_id);
+    if !shard.any(|(member, _)| survived(member)) {
+        let why = "the master's shard has no replica left";
+        let fix = "Give each master a replica on another node.";
+        return Some(context.explain(why).fix(fix).at(replicas_field));
+    }
+
+    let remaining_masters = context.view().masters().filter(|(member, _)| survived(member)).count();
+    let has_majority = remaining_masters * 2 > before.masters().count();
+    if !has_majority {
+        let why = "the remaining masters are no majority of the cluster";
+        let fix = "Spread at least three masters over different nodes.";
+        return Some(context.explain(why).fix(fix).at(replicas_field));
+    }
+
+    let place = context.setting("cluster-replica-no-failover")?;
+    if !context.server().config.is_on("cluster-replica-no-failover", false) {
+        return None;
+    }
+    let why = "cluster-replica-no-failover is on";
+    Some(context.explain(why).at(place).fix("Remove `cluster-replica-no-failover`."))
+}
+
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_manual = facts.redis.server.config.setting("replicaof").is_some()
-        && facts.has_no_sentinel_anywhere();
-    is_manual.then(|| {
-        facts
-            .warn("nothing would promote a replica if the master fails: there are no Sentinels")
-            .at(Facts::setting(&facts.redis.server, "replicaof"))
-            .hint_if(!facts.usage.needs_data())
-    })
+    let replicaof_line = Facts::setting(&facts.redis.server, "replicaof")?;
+    if !facts.has_no_sentinel_anywhere() {
+        return None;
+    }
+    let why = "nothing would promote a replica if the master fails: there are no Sentinels";
+    Some(facts.warn(why).at(replicaof_line).hint_if(!facts.usage.needs_data()))
 }

@@ -17,18 +17,15 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let has_budget = !facts.redis.budgets.is_empty();
+    if !facts.is_replicated() || has_budget || facts.is_cluster_without_replicas() {
+        return None;
+    }
+
     let is_spread = facts
         .value("affinity/podAntiAffinity/requiredDuringSchedulingIgnoredDuringExecution")
         .is_some();
     let drains = if is_spread { "drains of several nodes" } else { "a drain" };
-    (facts.is_replicated()
-        && facts.redis.budgets.is_empty()
-        && !facts.is_cluster_without_replicas())
-    .then(|| {
-        facts
-            .warn(format!(
-                "{drains} may evict all pods at once: no PodDisruptionBudget selects them"
-            ))
-            .hint_if(!facts.usage.needs_data())
-    })
+    let why = format!("{drains} may evict all pods at once: no PodDisruptionBudget selects them");
+    Some(facts.warn(why).hint_if(!facts.usage.needs_data()))
 }

@@ -1,4 +1,4 @@
-//! The Service of a StatefulSet does not exist.
+//! The Service that a StatefulSet names in `serviceName` does not exist.
 
 use crate::{
     manifest::Source,
@@ -20,13 +20,16 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let object =
-        facts.object().filter(|object| object.kind() == "StatefulSet" && facts.is_replicated())?;
-    let name = object.str_at("/spec/serviceName")?;
-    facts.set.named("Service", object.namespace(), name).is_none().then(|| {
-        facts
-            .warn(format!("the pods would have no DNS names: there is no Service {name}"))
-            .at(object.place_of("/spec/serviceName"))
-            .rests_on(Source::inferred("no other manifests have it"))
-    })
+    let workload = facts.object()?;
+    if workload.kind() != "StatefulSet" || !facts.is_replicated() {
+        return None;
+    }
+    let service_name = workload.str_at("/spec/serviceName")?;
+    if facts.set.named("Service", workload.namespace(), service_name).is_some() {
+        return None;
+    }
+
+    let why = format!("the pods would have no DNS names: there is no Service {service_name}");
+    let place = workload.place_of("/spec/serviceName");
+    Some(facts.warn(why).at(place).rests_on(Source::inferred("no other manifests have it")))
 }

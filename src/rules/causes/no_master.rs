@@ -1,4 +1,4 @@
-//! Every Redis is a replica.
+//! Every Redis is a replica, so none accepts writes.
 
 use crate::{
     manifest::{Edit, Place},
@@ -20,50 +20,63 @@ pub(super) const RULE: Rule = Rule {
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     context.problem_of(&[ProblemKind::NoMaster])?;
     let view = context.view();
-    let (replica, _) = view.replicas().next()?;
-    (view.replicas().count() == view.members.iter().filter(|member| !member.is_sentinel).count())
-        .then(|| {
-            context
-                .explain(format!("no Redis is master: all are replicas, and {replica}"))
-                .at(context.replicaof())
-                .roles(view)
-        })
+    let (first_replica, _) = view.replicas().next()?;
+    let redis_count = view.members.iter().filter(|member| !member.is_sentinel).count();
+    if view.replicas().count() != redis_count {
+        return None;
+    }
+
+    let why = format!("no Redis is master: all are replicas, and {first_replica}");
+    Some(context.explain(why).at(context.replicaof()).roles(view))
 }
 
-/// A master that restarts before a failover is still the one that the Sentinels name. Without its
-/// data it would wipe the replicas.
+/// Makes the start script skip `replicaof` when the Sentinels name the pod itself as the master.
+/// They do so when a master restarts before a failover.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let lines =
-        facts.redis.data.volume.outlives_the_pod().then(|| facts.lines(&facts.redis.server))?;
-    let is_from_sentinel = |name: &str| {
-        lines.iter().any(|(line, _)| {
-            line.starts_with(&format!("{name}=")) && line.contains("get-master-addr")
-        })
-    };
-    let edits = |(line, place): &(String, Place)| {
-        let name = master_variable(line)?;
-        let above = vec![
-            format!("case ${name} in"),
+    // A master that comes back without its data would wipe the replicas.
+    if !facts.redis.data.volume.outlives_the_pod() {
+        return None;
+    }
+
+    let lines = facts.lines(&facts.redis.server);
+    let mut edits = Vec::new();
+    for (line, place) in &lines {
+        let Some(variable) = master_variable(line) else { continue };
+        let is_script_line = place.column == 0;
+        if !is_script_line || !is_set_from_sentinel(&lines, variable) {
+            continue;
+        }
+
+        // Wrap the line in a `case`: it becomes the `esac`, and the rest is inserted above it.
+        let case = vec![
+            format!("case ${variable} in"),
             "  \"$(hostname -i)\"|\"$(hostname)\".*) ;; # This pod is still the master.".to_owned(),
             format!("  *) {line} ;;"),
         ];
-        (place.column == 0 && is_from_sentinel(name)).then(|| {
-            [
-                Edit::replace(place, "", line, "esac"),
-                Edit::Insert { place: place.clone(), lines: above },
-            ]
-        })
-    };
-    Some(lines.iter().filter_map(edits).flatten().collect())
+        edits.push(Edit::replace(place, "", line, "esac"));
+        edits.push(Edit::Insert { place: place.clone(), lines: case });
+    }
+    Some(edits)
 }
 
-/// The variable in `echo "replicaof $MASTER 6379" >> redis.conf`, if that is the whole line.
+/// Whether a line of the script sets the variable to the master's address from a Sentinel.
+fn is_set_from_sentinel(lines: &[(String, Place)], variable: &str) -> bool {
+    let assignment = format!("{variable}=");
+    lines.iter().any(|(line, _)| line.starts_with(&assignment) && line.contains("get-master-addr"))
+}
+
+/// Returns the name of the variable in `echo "replicaof $MASTER 6379" >> redis.conf`, if such a
+/// command is the whole line.
 fn master_variable(line: &str) -> Option<&str> {
-    let text = line
-        .strip_prefix("echo ")
-        .filter(|text| text.contains(">>") && !text.contains([';', '&', '|', '#', '\\']))?;
-    let host = ["replicaof $", "slaveof $"]
-        .iter()
-        .find_map(|setting| text.trim_start_matches('"').strip_prefix(setting))?;
-    Some(host.split_once(' ')?.0.trim_matches(['{', '}']))
+    let arguments = line.strip_prefix("echo ")?;
+    let is_single_command = !arguments.contains([';', '&', '|', '#', '\\']);
+    if !arguments.contains(">>") || !is_single_command {
+        return None;
+    }
+
+    let setting = arguments.trim_start_matches('"');
+    let values =
+        setting.strip_prefix("replicaof $").or_else(|| setting.strip_prefix("slaveof $"))?;
+    let (variable, _) = values.split_once(' ')?;
+    Some(variable.trim_matches(['{', '}']))
 }

@@ -26,8 +26,12 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let view = context.view();
-    view.monitors().next().filter(|_| context.is_not_promoted())?;
-    let line = context.observation.logged(Logged::NoGoodReplica);
+    let has_sentinel_report = view.monitors().next().is_some();
+    if !has_sentinel_report || !context.is_not_promoted() {
+        return None;
+    }
+
+    let log_line = context.observation.logged(Logged::NoGoodReplica);
     let explanation = if let Some((replica, _)) = view.replicas().next()
         && view.replicas().all(|(_, redis)| redis.never_promoted)
     {
@@ -39,21 +43,20 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             .fix("Set `replica-priority` above 0.")
     } else if view.monitors().all(|(_, monitor)| monitor.reachable_replicas.is_empty()) {
         context.explain("the Sentinels reach no replica").at(context.setting("replica-announce-ip"))
-    } else {
-        line?;
+    } else if log_line.is_some() {
         context.explain("the Sentinels found no replica fit for promotion")
+    } else {
+        return None;
     };
-    Some(explanation.quote(line).roles(view))
+    Some(explanation.quote(log_line).roles(view))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_barred = facts.is_watched() && facts.known("replica-priority", "100")? == "0";
-    is_barred.then(|| {
-        facts.warn_of(
-            "replica-priority",
-            "the Sentinels would never promote these replicas: replica-priority is 0",
-        )
-    })
+    if !facts.is_watched() || facts.known("replica-priority", "100")? != "0" {
+        return None;
+    }
+    let why = "the Sentinels would never promote these replicas: replica-priority is 0";
+    Some(facts.warn_of("replica-priority", why))
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {

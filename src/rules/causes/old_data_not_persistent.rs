@@ -1,4 +1,4 @@
-//! The running Redis keeps nothing over the restart that applies a change.
+//! The running Redis is not persistent, so the restart that applies a change loses its data.
 
 use crate::{
     rules::{Category, Rule, context::Context, explanation::Explanation},
@@ -19,11 +19,11 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context
-        .observation
-        .upgrade
-        .as_ref()
-        .filter(|_| matches!(context.symptom.kind, SymptomKind::Lost { .. }))?;
+    let is_upgrade = context.observation.upgrade.is_some();
+    if !is_upgrade || !matches!(context.symptom.kind, SymptomKind::Lost { .. }) {
+        return None;
+    }
+
     let old = &context.restarted_shard()?.persistence;
     if old.source.is_none() {
         return Some(context.explain(format!(
@@ -31,11 +31,12 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
             old.directory
         )));
     }
+    if old.append_only || old.snapshots {
+        return None;
+    }
+
+    let why = "the running Redis writes nothing to disk, and the rollout restarts it";
     let fix = "Before the rollout, run `CONFIG SET appendonly yes` if the new Redis uses the \
                append-only file, otherwise `CONFIG SET save '3600 1'`.";
-    (!old.append_only && !old.snapshots).then(|| {
-        context
-            .explain("the running Redis writes nothing to disk, and the rollout restarts it")
-            .fix(fix)
-    })
+    Some(context.explain(why).fix(fix))
 }

@@ -1,4 +1,4 @@
-//! An operator promotes no replica.
+//! An operator promotes no replica when the master fails.
 
 use crate::{
     rules::{Rule, context::Context, explanation::Explanation},
@@ -18,11 +18,11 @@ pub(super) const RULE: Rule = Rule {
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let resource = context.observation.operator.as_ref()?;
-    let is_its_task =
-        context.is_not_promoted() && context.observation.topology == Topology::Replicated;
-    is_its_task.then(|| {
-        context
-            .explain(format!("the operator of {resource} did not replace the master"))
-            .roles(context.view())
-    })
+    // In plain replication, only the operator can promote a replica.
+    if !context.is_not_promoted() || context.observation.topology != Topology::Replicated {
+        return None;
+    }
+
+    let why = format!("the operator of {resource} did not replace the master");
+    Some(context.explain(why).roles(context.view()))
 }

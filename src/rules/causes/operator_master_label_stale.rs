@@ -17,20 +17,22 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let resource = context.observation.operator.as_ref()?;
-    context.problem_of(&[ProblemKind::ClientsFail])?;
-    let stranded = context
-        .observation
-        .faults
-        .iter()
-        .find(|fault| fault.stranded.as_ref() == context.problem());
-    let view = stranded
-        .and_then(|fault| fault.election.as_ref())
-        .map_or(context.view(), |election| &election.view);
-    let (member, route) = (view.misselected()?, &context.observation.route);
+    let observation = context.observation;
+    let resource = observation.operator.as_ref()?;
+    let problem = context.problem_of(&[ProblemKind::ClientsFail])?;
+
+    // If clients did not follow a failover, use the roles at the end of that failover.
+    let fault = observation.faults.iter().find(|fault| fault.stranded.as_ref() == Some(problem));
+    let view = match fault.and_then(|fault| fault.election.as_ref()) {
+        Some(election) => &election.view,
+        None => context.view(),
+    };
+    let mislabelled = view.misselected()?;
+
     let why = format!(
-        "the operator of {resource} leaves a stale master label: {route} {}",
-        member.selection()
+        "the operator of {resource} leaves a stale master label: {} {}",
+        observation.route,
+        mislabelled.selection()
     );
     Some(context.explain(why).roles(view))
 }

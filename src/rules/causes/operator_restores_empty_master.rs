@@ -2,7 +2,10 @@
 
 use crate::{
     rules::{Rule, context::Context, explanation::Explanation},
-    survival::wordings::Logged,
+    survival::{
+        view::{Member, View},
+        wordings::Logged,
+    },
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -18,38 +21,46 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let resource = context.observation.operator.as_ref()?;
-    let (old, before) = (&context.shard()?.pod, &context.observation.before.view);
+    let observation = context.observation;
+    let resource = observation.operator.as_ref()?;
+    let old_pod = &context.shard()?.pod;
+    let before = &observation.before.view;
+
+    // First a replica takes over. In a later view it follows the old master's pod again.
     let mut views = context.later_views();
-    let successor = views.find_map(|view| {
-        view.masters()
-            .map(|(member, _)| member)
-            .find(|member| before.replicas().any(|(replica, _)| replica.run_id == member.run_id))
-    })?;
-    let view = views.find(|view| {
-        let mut returned = view.masters().filter(|(member, _)| member.pod == *old);
-        returned.any(|(master, _)| {
-            view.replicas_of(master).any(|(replica, _)| replica.run_id == successor.run_id)
-        })
-    })?;
+    let successor = views.find_map(|view| promoted_replica(before, view))?;
+    let view = views.find(|view| follows_pod(view, successor, old_pod))?;
+
     // The Sentinels, or a later fault of the successor, may have moved the master back.
-    let was_hit = context
-        .observation
+    let has_sentinels = before.sentinels().next().is_some();
+    let successor_was_hit = observation
         .faults
         .iter()
         .any(|fault| fault.at_ms < view.at_ms && fault.pods.contains(&successor.pod));
-    let resync = context
-        .observation
-        .logs
-        .iter()
-        .rev()
-        .filter(|log| log.pod == successor.pod)
-        .find_map(|log| log.find(Logged::FullResync));
+    if has_sentinels || successor_was_hit {
+        return None;
+    }
+
+    let successor_logs = observation.logs.iter().filter(|log| log.pod == successor.pod);
+    let last_resync = successor_logs.rev().find_map(|log| log.find(Logged::FullResync));
     let why = format!(
-        "the operator of {resource} made {old} master again, which came back empty or outdated \
-         and wiped {}",
+        "the operator of {resource} made {old_pod} master again, which came back empty or \
+         outdated and wiped {}",
         successor.pod
     );
-    (!was_hit && before.sentinels().next().is_none())
-        .then(|| context.explain(why).quote(resync).roles(view))
+    Some(context.explain(why).quote(last_resync).roles(view))
+}
+
+/// Returns a master of `view` whose process was a replica in the view `before`.
+fn promoted_replica<'v>(before: &View, view: &'v View) -> Option<&'v Member> {
+    let mut masters = view.masters().map(|(member, _)| member);
+    masters.find(|master| before.replicas().any(|(replica, _)| replica.run_id == master.run_id))
+}
+
+/// Whether the process of `member` is a replica of the master in this pod.
+fn follows_pod(view: &View, member: &Member, master_pod: &str) -> bool {
+    view.masters()
+        .filter(|(master, _)| master.pod == master_pod)
+        .flat_map(|(master, _)| view.replicas_of(master))
+        .any(|(replica, _)| replica.run_id == member.run_id)
 }

@@ -4,7 +4,7 @@ use crate::{
     manifest::{Edit, Source, applications::Use},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::{
-        Event,
+        Capacity, Event,
         capacity::size,
         result::{Limit, SymptomKind},
         view::ProblemKind,
@@ -21,7 +21,7 @@ pub(in crate::rules) const RULE: Rule = Rule {
     fix: "Raise the memory limit, or keep less data.",
     predict,
     confirm,
-    check: in_thousandths,
+    check: explain_millibyte_limit,
     example: Some([
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {limits: {memory: 1Gi}}}",
         "redis.conf: maxmemory 1gb\ncontainer: {resources: {limits: {memory: 2Gi}}}",
@@ -30,125 +30,140 @@ pub(in crate::rules) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+const LIMIT_FIELD: &str = "resources/limits/memory";
+const MEBIBYTE: u64 = 1 << 20;
+
+/// A limit with the suffix `m` and at most this many digits is taken for a misspelt `Mi`.
+const MAX_MILLIBYTE_DIGITS: usize = 6;
+
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let observation = context.observation;
-    let is_consequence =
-        observation.is_oom_killed() && matches!(context.symptom.kind, SymptomKind::NotRecovered(_));
-    if let Some(capacity) =
-        context.limit(Limit::Memory).or(observation.capacity.as_ref().filter(|_| is_consequence))
-    {
-        let verb = if observation.is_oom_killed() {
-            "Redis is OOM-killed"
-        } else {
-            "Redis would be OOM-killed"
-        };
-        let child = observation.logged(Logged::ChildKilled);
-        let explanation = explain(
-            context.explain(verb),
-            context.facts,
-            capacity.maxmemory_bytes,
-            capacity.memory_limit_bytes?,
-        );
-        return Some(explanation.quote(child).predicted_if(!observation.is_oom_killed()));
+    if let Some(capacity) = context.limit(Limit::Memory) {
+        return explain_full_redis(context, capacity);
     }
-    context
-        .problem_of(&[ProblemKind::Crash, ProblemKind::NotReady])
-        .filter(|_| context.is_down())?;
-    context.member()?.last_exit.as_ref().filter(|(reason, _)| reason == "OOMKilled")?;
+
+    let observation = context.observation;
+    let stays_down_after_kill =
+        observation.is_oom_killed() && matches!(context.symptom.kind, SymptomKind::NotRecovered(_));
+    if stays_down_after_kill && let Some(capacity) = &observation.capacity {
+        return explain_full_redis(context, capacity);
+    }
+
+    explain_killed_container(context)
+}
+
+/// Explains an event that filled Redis, and found that the data does not fit into the memory limit.
+fn explain_full_redis(context: &Context<'_>, capacity: &Capacity) -> Option<Explanation> {
+    let limit = capacity.memory_limit_bytes?;
+    let was_killed = context.observation.is_oom_killed();
+    let outcome = if was_killed { "Redis is OOM-killed" } else { "Redis would be OOM-killed" };
+
+    let explanation =
+        add_sizes_and_fix(context.explain(outcome), context.facts, capacity.maxmemory_bytes, limit);
+    let killed_child_line = context.observation.logged(Logged::ChildKilled);
+    Some(explanation.quote(killed_child_line).predicted_if(!was_killed))
+}
+
+/// Explains a container that is down, and whose last run ended as `OOMKilled`.
+fn explain_killed_container(context: &Context<'_>) -> Option<Explanation> {
+    if !context.is(&[ProblemKind::Crash, ProblemKind::NotReady]) || !context.is_down() {
+        return None;
+    }
+    let (exit_reason, _) = context.member()?.last_exit.as_ref()?;
+    if exit_reason != "OOMKilled" {
+        return None;
+    }
+
+    if let Some(explanation) = explain_millibyte_limit(context.facts) {
+        return Some(explanation);
+    }
     let why = format!("the container {} runs out of memory: OOMKilled", context.server().id.name);
-    in_thousandths(context.facts)
-        .or_else(|| Some(context.explain(why).at(context.field("resources/limits/memory"))))
+    Some(context.explain(why).at(context.field(LIMIT_FIELD)))
 }
 
-/// The number of a memory limit such as `512m`.
-fn thousandths<'a>(facts: &Facts<'a>) -> Option<&'a str> {
-    facts
-        .value("resources/limits/memory")?
-        .as_str()?
-        .strip_suffix('m')
-        .filter(|number| number.len() < 7 && *number != "0")
+/// Returns the number in a memory limit such as `512m`, which means thousandths of a byte.
+fn millibyte_limit<'a>(facts: &Facts<'a>) -> Option<&'a str> {
+    let number = facts.value(LIMIT_FIELD)?.as_str()?.strip_suffix('m')?;
+    let is_mistake = number.len() <= MAX_MILLIBYTE_DIGITS && number != "0";
+    is_mistake.then_some(number)
 }
 
-fn in_thousandths(facts: &Facts<'_>) -> Option<Explanation> {
-    let number = thousandths(facts)?;
+fn explain_millibyte_limit(facts: &Facts<'_>) -> Option<Explanation> {
+    let number = millibyte_limit(facts)?;
     let why = format!(
         "the container cannot start: the memory limit {number}m is {number} thousandths of a byte"
     );
-    Some(
-        facts
-            .warn_at("resources/limits/memory", why)
-            .fix(format!("Write `{number}Mi`."))
-            .fails(Source::Written),
-    )
+    let fix = format!("Write `{number}Mi`.");
+    Some(facts.warn_at(LIMIT_FIELD, why).fix(fix).fails(Source::Written))
 }
 
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let Some((maxmemory, limit)) = facts.redis.maxmemory().zip(facts.redis.memory_limit(facts.set))
-    else {
-        return Vec::new();
-    };
-    if thousandths(facts).is_some() || maxmemory.is_some_and(|maxmemory| maxmemory < limit / 10 * 9)
-    {
+    let Some(maxmemory) = facts.redis.maxmemory() else { return Vec::new() };
+    let Some(limit) = facts.redis.memory_limit(facts.set) else { return Vec::new() };
+    let ninety_percent_of_limit = limit / 10 * 9;
+    let has_headroom = maxmemory.is_some_and(|bytes| bytes < ninety_percent_of_limit);
+    if has_headroom || millibyte_limit(facts).is_some() {
         return Vec::new();
     }
+
     let matters = maxmemory.is_some()
         || facts.usage.kind().is_some_and(|kind| kind != Use::Cache)
         || super::memory_unbounded::grows(facts);
-    vec![
-        explain(facts.warn("Redis may be OOM-killed"), facts, maxmemory, limit)
-            .of_event(Event::MemoryFull)
-            .hint_if(!matters),
-    ]
+    let explanation =
+        add_sizes_and_fix(facts.warn("Redis may be OOM-killed"), facts, maxmemory, limit);
+    vec![explanation.of_event(Event::MemoryFull).hint_if(!matters)]
 }
 
-fn explain(
-    start: Explanation,
+/// Appends both sizes to the cause, and advises a memory limit of twice `maxmemory`.
+fn add_sizes_and_fix(
+    explanation: Explanation,
     facts: &Facts<'_>,
     maxmemory: Option<u64>,
     limit: u64,
 ) -> Explanation {
-    let server = facts.server(&start.subject, &facts.redis.server.id.name);
-    let (sizes, fix) = match maxmemory {
-        Some(bytes) => (
-            format!("maxmemory is {} and the memory limit is {}", size(bytes), size(limit)),
-            format!(
-                "Raise the memory limit to {}Mi, or lower `maxmemory` to {}mb.",
-                bytes.div_ceil(1 << 19),
-                limit >> 21
-            ),
-        ),
-        None => (
-            format!("the memory limit is {} and maxmemory is not set", size(limit)),
-            format!(
-                "Set `maxmemory {}mb`. Check first that the data fits: Redis refuses writes above \
-                 it.",
-                limit >> 21
-            ),
-        ),
+    let half_limit_mib = limit / 2 / MEBIBYTE;
+    let (sizes, fix) = if let Some(bytes) = maxmemory {
+        let double_maxmemory_mib = bytes.div_ceil(MEBIBYTE / 2);
+        let sizes = format!("maxmemory is {} and the memory limit is {}", size(bytes), size(limit));
+        let fix = format!(
+            "Raise the memory limit to {double_maxmemory_mib}Mi, or lower `maxmemory` to \
+             {half_limit_mib}mb."
+        );
+        (sizes, fix)
+    } else {
+        let sizes = format!("the memory limit is {} and maxmemory is not set", size(limit));
+        let fix = format!(
+            "Set `maxmemory {half_limit_mib}mb`. Check first that the data fits: Redis refuses \
+             writes above it."
+        );
+        (sizes, fix)
     };
-    let why = format!("{} when it is full: {sizes}", start.why);
-    Explanation { why, ..start }.at(facts.field(server, "resources/limits/memory")).fix(fix)
+
+    let server = facts.server(&explanation.subject, &facts.redis.server.id.name);
+    let place = facts.field(server, LIMIT_FIELD);
+    let why = format!("{} when it is full: {sizes}", explanation.why);
+    Explanation { why, ..explanation }.at(place).fix(fix)
 }
 
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    if thousandths(facts).is_some() {
-        let in_mebibytes = |field: &str| {
-            facts.set_in_container(
-                field,
-                format!("{}Mi", facts.value(field)?.as_str()?.strip_suffix('m')?),
-            )
-        };
-        return Some(
-            ["resources/limits/memory", "resources/requests/memory"]
-                .into_iter()
-                .filter_map(in_mebibytes)
-                .collect(),
-        );
+    if millibyte_limit(facts).is_some() {
+        let fields = [LIMIT_FIELD, "resources/requests/memory"];
+        return Some(fields.iter().filter_map(|field| correct_suffix(facts, field)).collect());
     }
+
     let limit = facts.redis.memory_limit(facts.set)?;
-    let Some(bytes) = facts.redis.maxmemory()? else {
-        return facts.configure("maxmemory", &format!("{}mb", limit >> 21));
+    let Some(maxmemory) = facts.redis.maxmemory()? else {
+        let half_limit_mib = limit / 2 / MEBIBYTE;
+        return facts.configure("maxmemory", &format!("{half_limit_mib}mb"));
     };
-    let mebibytes = bytes.saturating_mul(2).max(limit / 2 * 3).div_ceil(1 << 20);
-    Some(vec![facts.set_in_container("resources/limits/memory", format!("{mebibytes}Mi"))?])
+
+    // The new limit is twice `maxmemory`, and at least one and a half times the old limit.
+    let new_limit = maxmemory.saturating_mul(2).max(limit / 2 * 3);
+    let new_limit_mib = new_limit.div_ceil(MEBIBYTE);
+    Some(vec![facts.set_in_container(LIMIT_FIELD, format!("{new_limit_mib}Mi"))?])
+}
+
+/// Changes the suffix of a quantity from `m` to `Mi`. Returns `None` if it has another suffix.
+fn correct_suffix(facts: &Facts<'_>, field: &str) -> Option<Edit> {
+    let number = facts.value(field)?.as_str()?.strip_suffix('m')?;
+    facts.set_in_container(field, format!("{number}Mi"))
 }

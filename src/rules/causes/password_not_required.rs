@@ -1,4 +1,4 @@
-//! Redis has a password, and serves clients that do not give it.
+//! Rule: Redis has a password, but also serves clients that do not send it.
 
 use crate::{
     manifest::{
@@ -28,11 +28,16 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-const NOPASS: &str = "the ACL user `default` has `nopass`";
+const DEFAULT_USER_HAS_NOPASS: &str = "the ACL user `default` has `nopass`";
 
+/// Reports each way in which the run could use keys without the password.
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let open = observation.own_open_logins().iter().filter(|login| login.unanswered.is_none());
-    open.map(|login| explain(facts.server(&login.workload, &login.container), login)).collect()
+    observation
+        .own_open_logins()
+        .iter()
+        .filter(|login| login.unanswered.is_none())
+        .map(|login| explain(facts.server(&login.workload, &login.container), login))
+        .collect()
 }
 
 fn explain(server: &Server, login: &OpenLogin) -> Explanation {
@@ -49,18 +54,15 @@ fn explain(server: &Server, login: &OpenLogin) -> Explanation {
     }
 
     if !login.has_requirepass {
-        return Explanation::new(
-            server,
-            "a client can use keys without a password: other ACL users have one, and `default` \
-             has none",
-        )
-        .at(place);
+        let why = "a client can use keys without a password: other ACL users have one, and \
+                   `default` has none";
+        return Explanation::new(server, why).at(place);
     }
 
     let cause = if server.config.setting("aclfile").is_some() {
         "the ACL file gives the user `default` none"
     } else {
-        NOPASS
+        DEFAULT_USER_HAS_NOPASS
     };
     let why = format!(
         "Redis ignores `requirepass`, and a client can use keys without a password: {cause}"
@@ -68,21 +70,17 @@ fn explain(server: &Server, login: &OpenLogin) -> Explanation {
     Explanation::new(server, why).at(place).fails(Source::Observed)
 }
 
+/// Warns if the ACL settings in the manifests override `requirepass`.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let why = format!(
-        "Redis would ignore `requirepass` and serve clients without a password: {}",
-        why_ignored(facts)?
-    );
-    Some(
-        facts
-            .warn(why)
-            .at(place_of_user(&facts.redis.server, "default"))
-            .fails(facts.start_source()),
-    )
+    let cause = why_requirepass_is_ignored(facts)?;
+    let why =
+        format!("Redis would ignore `requirepass` and serve clients without a password: {cause}");
+    let place = place_of_user(&facts.redis.server, "default");
+    Some(facts.warn(why).at(place).fails(facts.start_source()))
 }
 
-/// Why `requirepass` protects nothing, if the files show that.
-fn why_ignored(facts: &Facts<'_>) -> Option<&'static str> {
+/// Returns why `requirepass` has no effect, or `None` unless the manifests prove that it has none.
+fn why_requirepass_is_ignored(facts: &Facts<'_>) -> Option<&'static str> {
     let server = &facts.redis.server;
     if facts.redis.password.is_none()
         || server.config.logs_in_by_certificate()
@@ -90,57 +88,60 @@ fn why_ignored(facts: &Facts<'_>) -> Option<&'static str> {
     {
         return None;
     }
-    let Some(path) = server.config.value("aclfile") else {
-        return is_open(line_of_user(&server.config, "default")?).then_some(NOPASS);
+
+    let Some(acl_path) = server.config.value("aclfile") else {
+        let default_user = line_of_user(&server.config, "default")?;
+        return reads_without_password(default_user).then_some(DEFAULT_USER_HAS_NOPASS);
     };
 
-    let file = facts
-        .set
-        .mounted_files(&facts.container(server)?)
-        .into_iter()
-        .find(|file| file.path == path)?;
-    let users = Config::of_text(&file.content);
-    let is_blank = file.content.trim().is_empty()
-        && file.from.as_ref().is_some_and(|source| source.kind == "ConfigMap");
-    match line_of_user(&users, "default") {
-        Some(line) => is_open(line).then_some(NOPASS),
-        // It may be encrypted, or a placeholder that a tool fills in.
-        None if !is_blank && !users.names().eq(["user"]) => None,
-        None => Some("the ACL file lacks the user `default`"),
+    let mounted_files = facts.set.mounted_files(&facts.container(server)?);
+    let acl_file = mounted_files.into_iter().find(|file| file.path == acl_path)?;
+    let acl = Config::of_text(&acl_file.content);
+    if let Some(default_user) = line_of_user(&acl, "default") {
+        return reads_without_password(default_user).then_some(DEFAULT_USER_HAS_NOPASS);
     }
+
+    // Any other content may be encrypted, or a placeholder that a tool fills in.
+    let is_blank_config_map = acl_file.content.trim().is_empty()
+        && acl_file.from.as_ref().is_some_and(|source| source.kind == "ConfigMap");
+    let has_only_user_lines = acl.names().eq(["user"]);
+    (is_blank_config_map || has_only_user_lines).then_some("the ACL file lacks the user `default`")
 }
 
-/// On a command line, one argument may hold all words.
+/// Splits a `user` line into words. On a command line, one argument may hold all of them.
 fn words(line: &Setting) -> impl DoubleEndedIterator<Item = &str> {
     line.values.iter().flat_map(|value| value.split_whitespace())
 }
 
+/// Returns the last `user` line for this ACL user.
 fn line_of_user<'c>(config: &'c Config, user: &str) -> Option<&'c Setting> {
     config.settings("user").iter().rfind(|line| words(line).next() == Some(user))
 }
 
+/// Returns the location of the user's own line, or else of another login setting.
 fn place_of_user(server: &Server, user: &str) -> Option<Place> {
     let config = &server.config;
-    let line = line_of_user(config, user).or_else(|| {
-        ["aclfile", "user", "requirepass"].iter().find_map(|name| config.setting(name))
-    })?;
+    if let Some(line) = line_of_user(config, user) {
+        return Some(line.place.clone());
+    }
+
+    let line = ["aclfile", "user", "requirepass"].iter().find_map(|name| config.setting(name))?;
     Some(line.place.clone())
 }
 
-/// Whether the user may read keys without a password. Of rules that contradict each other, the last
-/// counts.
-fn is_open(line: &Setting) -> bool {
+/// Whether a `user` line lets that user read keys without a password.
+fn reads_without_password(line: &Setting) -> bool {
+    // If ACL rules contradict each other, the last one applies.
     let state = words(line).rfind(|rule| ["on", "off", "reset"].contains(rule));
     let password = words(line)
         .rfind(|rule| ["nopass", "resetpass"].contains(rule) || rule.starts_with(['>', '#']));
     let commands = words(line).rfind(|rule| {
         ["+@all", "+@read", "allcommands", "-@all", "-@read", "nocommands"].contains(rule)
     });
+
+    let is_fully_known = !line.open;
+    let accepts_any_password = state == Some("on") && password == Some("nopass");
+    let may_read = matches!(commands, Some("+@all" | "+@read" | "allcommands"));
     let has_keys = words(line).any(|rule| rule == "allkeys" || rule.starts_with('~'));
-    !line.open
-        && has_keys
-        && matches!(
-            (state, password, commands),
-            (Some("on"), Some("nopass"), Some("+@all" | "+@read" | "allcommands"))
-        )
+    is_fully_known && accepts_any_password && may_read && has_keys
 }

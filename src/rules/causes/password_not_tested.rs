@@ -1,4 +1,4 @@
-//! Redis has a password, and did not answer when the run tried to get in without it.
+//! Rule: Redis has a password, but did not answer when the run tried to connect without it.
 
 use crate::{
     rules::{Category, Facts, Rule, explanation::Explanation, severity::Impact},
@@ -17,14 +17,15 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Reports each login attempt that got no answer.
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let mut all = Vec::new();
+    let mut explanations = Vec::new();
     for login in observation.own_open_logins() {
         let Some(reason) = &login.unanswered else { continue };
         let server = facts.server(&login.workload, &login.container);
         let explanation =
             Explanation::new(server, format!("the password may not be required: {reason}"));
-        all.push(Explanation { impact: Impact::Unknown, ..explanation });
+        explanations.push(Explanation { impact: Impact::Unknown, ..explanation });
     }
-    all
+    explanations
 }

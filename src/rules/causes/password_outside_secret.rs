@@ -1,7 +1,7 @@
-//! The password is not in a Secret.
+//! Rule: the Redis password is written in the workload or a ConfigMap instead of a Secret.
 
 use crate::{
-    manifest::{json::every_text, roles::Password},
+    manifest::{Object, json::every_text, roles::Password},
     rules::{Facts, Rule, explanation::Explanation},
 };
 
@@ -21,43 +21,52 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_literal = |password: &&Password| {
-        password.value.as_ref().is_some_and(|value| !value.starts_with("${"))
-    };
-    let password = facts
-        .redis
-        .password
-        .as_ref()
-        .filter(is_literal)
-        .filter(|_| !facts.is_compose(&facts.redis.server))?;
-    let is_in_secret = password.source.as_ref().is_some_and(|(key, _)| key.kind == "Secret")
-        || facts.set.of_kind("Secret", &facts.redis.server.id.workload.namespace).iter().any(
-            |secret| {
-                secret.json["data"]
-                    .as_object()
-                    .into_iter()
-                    .chain(secret.json["stringData"].as_object())
-                    .flatten()
-                    .any(|(key, _)| key.ends_with(".conf"))
-            },
-        );
-    if is_in_secret {
+    let password = facts.redis.password.as_ref()?;
+    let value = password.value.as_deref()?;
+    let is_placeholder = value.starts_with("${");
+    if is_placeholder || facts.is_compose(&facts.redis.server) || may_be_in_secret(facts, password)
+    {
         return None;
     }
-    // A script may put the value of a Secret into a template.
-    let (workload, value) = (&facts.redis.server.id.workload, password.value.as_deref()?);
+
+    // A script may put the value of a Secret into a template, so look for the value itself.
+    if !is_in_workload_or_config_map(facts, value) {
+        return None;
+    }
+
+    let why = "the password is in the workload or a ConfigMap, which more users can read than a \
+               Secret";
+    Some(facts.warn(why).at(password.place.clone()))
+}
+
+/// Whether the password comes from a Secret, or a Secret in the namespace holds a config file.
+fn may_be_in_secret(facts: &Facts<'_>, password: &Password) -> bool {
+    if password.source.as_ref().is_some_and(|(object, _)| object.kind == "Secret") {
+        return true;
+    }
+
+    let namespace = &facts.redis.server.id.workload.namespace;
+    facts.set.of_kind("Secret", namespace).iter().any(|secret| holds_config_file(secret))
+}
+
+fn holds_config_file(secret: &Object) -> bool {
+    ["data", "stringData"]
+        .into_iter()
+        .filter_map(|field| secret.json[field].as_object())
+        .flatten()
+        .any(|(key, _)| key.ends_with(".conf"))
+}
+
+/// Whether the value appears in the Redis workload or in a ConfigMap of its namespace.
+fn is_in_workload_or_config_map(facts: &Facts<'_>, value: &str) -> bool {
+    let workload = &facts.redis.server.id.workload;
     let mut texts = Vec::new();
-    let maps = facts.set.of_kind("ConfigMap", &workload.namespace);
-    maps.iter()
-        .copied()
-        .chain(facts.set.get(workload))
-        .for_each(|object| every_text(&object.json, &mut texts));
-    texts.iter().any(|text| text.contains(value)).then(|| {
-        facts
-            .warn(
-                "the password is in the workload or a ConfigMap, which more users can read than a \
-                 Secret",
-            )
-            .at(password.place.clone())
-    })
+    for config_map in facts.set.of_kind("ConfigMap", &workload.namespace) {
+        every_text(&config_map.json, &mut texts);
+    }
+    if let Some(object) = facts.set.get(workload) {
+        every_text(&object.json, &mut texts);
+    }
+
+    texts.iter().any(|text| text.contains(value))
 }

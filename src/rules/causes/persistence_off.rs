@@ -1,4 +1,7 @@
-//! Redis writes nothing to disk.
+//! Rule: Redis writes nothing to disk.
+//!
+//! This file also has the advice and the repair that turn on the append-only file. Other rules
+//! share them.
 
 use crate::{
     manifest::{Edit, Object, roles::Command},
@@ -21,148 +24,191 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// The settings that name the data files, with their default values.
+const DEFAULT_FILE_NAMES: [(&str, &str); 3] = [
+    ("dbfilename", "dump.rdb"),
+    ("appendfilename", "appendonly.aof"),
+    ("appenddirname", "appendonlydir"),
+];
+
+/// Explains writes that were lost in a restart of a Redis without persistence.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let persistence = &context.restarted_shard()?.persistence;
-    if persistence.append_only || persistence.snapshots {
+    let shard = context.restarted_shard()?;
+    if shard.persistence.append_only || shard.persistence.snapshots {
         return None;
     }
-    let (why, setting) = if context.shard()?.config.get("save").is_some_and(|save| !save.is_empty())
-    {
-        context.observation.event.filter(|event| event.spec().graceful)?;
-        (
-            "Redis does not save at shutdown: appendonly is off and shutdown-on-sigterm is nosave",
-            "shutdown-on-sigterm",
-        )
+
+    let config = &context.server().config;
+    let has_save_points = shard.config.get("save").is_some_and(|save| !save.is_empty());
+    let explanation = if has_save_points {
+        // `shutdown-on-sigterm` only matters in a graceful shutdown.
+        if !context.observation.event?.spec().graceful {
+            return None;
+        }
+        let why =
+            "Redis does not save at shutdown: appendonly is off and shutdown-on-sigterm is nosave";
+        context.explain(why).at(config.place_of("shutdown-on-sigterm"))
     } else {
-        ("Redis writes nothing to disk: appendonly is off and save is empty", "save")
+        let why = "Redis writes nothing to disk: appendonly is off and save is empty";
+        context.explain(why).at(config.place_of("save"))
     };
-    Some(advise_append_only(
-        context,
-        context.explain(why).at(context.server().config.place_of(setting)),
-    ))
+    Some(advise_append_only(context, explanation))
 }
 
-/// Adds the fix that turns on the append-only file, which the manifests may already try to do.
+/// Adds the advice to turn on the append-only file. If the manifests already have an
+/// `appendonly yes` without effect, the advice points at that line.
 pub(super) fn advise_append_only(context: &Context<'_>, explanation: Explanation) -> Explanation {
-    let is_written = context.facts.may_set(context.server(), &["appendonly yes"]);
-    let fix =
-        match context.facts.mention(context.server(), &["appendonly yes"]).filter(|_| is_written) {
-            Some(place) => RULE.fix.replace(
-                "set `appendonly yes`",
-                &format!("make Redis use the `appendonly yes` at {place}, which has no effect"),
-            ),
-            None => RULE.fix.to_owned(),
-        };
+    let server = context.server();
+    let fix = if context.facts.may_set(server, &["appendonly yes"])
+        && let Some(place) = context.facts.mention(server, &["appendonly yes"])
+    {
+        let advice = format!("make Redis use the `appendonly yes` at {place}, which has no effect");
+        RULE.fix.replace("set `appendonly yes`", &advice)
+    } else {
+        RULE.fix.to_owned()
+    };
     explanation.fix(fix).endangers_data()
 }
 
+/// Warns if Redis has a persistent volume but never writes to it.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_unused = facts.persistence()? == (false, false)
-        && facts.redis.data.volume.outlives_the_pod()
-        && !may_save(facts);
-    is_unused.then(|| {
-        facts
-            .warn_of("save", "the volume keeps nothing: appendonly is off and save is empty")
-            .endangers_data()
-    })
+    let (append_only, snapshots) = facts.persistence()?;
+    if append_only || snapshots {
+        return None;
+    }
+    if !facts.redis.data.volume.outlives_the_pod() || may_save_at_shutdown(facts) {
+        return None;
+    }
+
+    let why = "the volume keeps nothing: appendonly is off and save is empty";
+    Some(facts.warn_of("save", why).endangers_data())
 }
 
-/// Whether Redis or its hook may write a snapshot when the pod stops.
-fn may_save(facts: &Facts<'_>) -> bool {
-    let is_unread = |command: &Command| !command.is_followed && command.program().ends_with("sh");
+/// Whether Redis or a `preStop` hook may write a snapshot when the pod stops.
+fn may_save_at_shutdown(facts: &Facts<'_>) -> bool {
     let scripts = facts.scripts(&facts.redis.server);
-    let mut hook = scripts.iter().flat_map(|script| &script.pre_stop);
-    facts.has_shutdown_flag("save")
-        || hook.any(|command| {
-            command.is_given("save") || command.is_given("bgsave") || is_unread(command)
-        })
+    let mut hook_commands = scripts.iter().flat_map(|script| &script.pre_stop);
+    facts.has_shutdown_flag("save") || hook_commands.any(may_save)
+}
+
+fn may_save(command: &Command) -> bool {
+    let is_unknown_script = !command.is_followed && command.program().ends_with("sh");
+    command.is_given("save") || command.is_given("bgsave") || is_unknown_script
 }
 
 /// Turns the append-only file on, unless Redis would then ignore a backup that the manifests
 /// restore.
 pub(super) fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let edits = facts
-        .configure("appendonly", "yes")
-        .filter(|_| facts.usage.restore.as_ref().is_none_or(|restore| restore.converts))?;
-    let commented = edits.into_iter().map(|edit| match edit {
-        Edit::Append { place, line } => Edit::Append {
-            place,
-            line: format!("\n# Keep the writes since the last snapshot.\n{line}"),
-        },
-        other => other,
-    });
-    Some(commented.chain(convert_snapshot(facts).unwrap_or_default()).collect())
+    let mut edits = facts.configure("appendonly", "yes")?;
+    if facts.usage.restore.as_ref().is_some_and(|restore| !restore.converts) {
+        return None;
+    }
+
+    for edit in &mut edits {
+        if let Edit::Append { line, .. } = edit {
+            *line = format!("\n# Keep the writes since the last snapshot.\n{line}");
+        }
+    }
+    edits.extend(convert_snapshot(facts).unwrap_or_default());
+    Some(edits)
 }
 
 /// Adds an init container, or an entrypoint in Compose, that copies the snapshot to the first
 /// append-only file.
 fn convert_snapshot(facts: &Facts<'_>) -> Option<Vec<Edit>> {
-    let (server, object) = (&facts.redis.server, facts.object()?);
-    let names = [
-        ("dbfilename", "dump.rdb"),
-        ("appendfilename", "appendonly.aof"),
-        ("appenddirname", "appendonlydir"),
-    ];
-    let has_default_names = names.iter().all(|(name, file)| facts.known(name, file) == Some(file));
-    let loads_snapshots =
-        server.id.image.is_official() && server.id.image.major().is_none_or(|major| major >= 4);
-    if !(facts.is_persistent()
-        && facts.persistence()? == (false, true)
-        && has_default_names
-        && loads_snapshots)
-    {
+    let server = &facts.redis.server;
+    let object = facts.object()?;
+    if !has_convertible_snapshot(facts) {
         return None;
     }
-    // Redis 7 moves the copy into appendonlydir. One that it has left is unused, and may be older
-    // than the snapshot.
-    let unused =
+
+    // Redis 7 moves the copy into appendonlydir. A file that it has left behind is unused, and may
+    // be older than the snapshot, so the script may overwrite it.
+    let extra_condition =
         if server.id.image.major() >= Some(7) { "" } else { " && [ ! -e appendonly.aof ]" };
     let script = format!(
         "# With appendonly on, dump.rdb is not loaded. Its copy becomes the first append-only \
-         file.\nif [ -f dump.rdb ] && [ ! -e appendonlydir ]{unused}; then\n  cp -p dump.rdb \
-         temp.rdb && mv temp.rdb appendonly.aof || {{ rm -f temp.rdb; exit 1; }}\nfi\n"
+         file.\nif [ -f dump.rdb ] && [ ! -e appendonlydir ]{extra_condition}; then\n  cp -p \
+         dump.rdb temp.rdb && mv temp.rdb appendonly.aof || {{ rm -f temp.rdb; exit 1; }}\nfi\n"
     );
-    if !facts.is_compose(server) {
-        return add_init_container(facts, object, &script);
+
+    if facts.is_compose(server) {
+        add_entrypoint(facts, object, script)
+    } else {
+        add_init_container(facts, object, &script)
     }
-    let has_default_start = facts.redis.data.dir == "/data"
-        && ["command", "workingDir"].iter().all(|field| facts.value(field).is_none());
-    let value = json!(["sh", "-c", script + "exec docker-entrypoint.sh \"$$@\"\n", "sh"]);
-    has_default_start.then(|| {
-        vec![Edit::Set {
-            place: object.place.clone(),
-            is_entry: false,
-            keys: vec!["entrypoint".into()],
-            value,
-        }]
-    })
 }
 
-fn add_init_container(facts: &Facts<'_>, object: &Object, script: &str) -> Option<Vec<Edit>> {
-    let (server, data) = (&facts.redis.server, &facts.redis.data);
-    // A chart would get rendered values in its template, and a base those of one overlay.
-    let mut places =
-        object.places.iter().filter(|(pointer, _)| pointer.starts_with(&server.id.pointer));
-    let is_plain = places.all(|(_, place)| place.file == object.place.file)
-        && !object.place.file.iter().any(|part| part == "templates");
-    let mount = object.at(&data.mount).filter(|mount| {
-        is_plain
-            && data.dir == data.mount_path
-            && data.below.is_empty()
-            && mount["subPathExpr"].is_null()
-    })?;
-    let redis = object.at(&server.id.pointer)?;
-    let mut init = json!({"name": "convert-snapshot", "image": redis["image"], "workingDir": data.dir, "command": ["sh", "-c", script]});
-    // Quotas and Pod Security apply to init containers too.
-    for field in ["imagePullPolicy", "resources", "securityContext"]
-        .into_iter()
-        .filter(|field| !redis[field].is_null())
-    {
-        init[field] = redis[field].clone();
+/// Whether Redis persists only snapshots, uses the default file names, and can load a snapshot as
+/// an append-only file.
+fn has_convertible_snapshot(facts: &Facts<'_>) -> bool {
+    let image = &facts.redis.server.id.image;
+    let loads_snapshots = image.is_official() && image.major().is_none_or(|major| major >= 4);
+    let has_default_names =
+        DEFAULT_FILE_NAMES.into_iter().all(|(name, file)| facts.known(name, file) == Some(file));
+    let has_only_snapshots =
+        facts.persistence().is_some_and(|(append_only, snapshots)| !append_only && snapshots);
+
+    facts.is_persistent() && has_only_snapshots && has_default_names && loads_snapshots
+}
+
+/// Runs the script before the image's entrypoint in a Compose service.
+fn add_entrypoint(facts: &Facts<'_>, object: &Object, script: String) -> Option<Vec<Edit>> {
+    let has_default_start = facts.redis.data.dir == "/data"
+        && ["command", "workingDir"].iter().all(|field| facts.value(field).is_none());
+    if !has_default_start {
+        return None;
     }
-    init["volumeMounts"] = json!([mount]);
-    let added =
-        facts.push(&format!("{}/initContainers", facts.workload(server)?.pod_spec()), init)?;
+
+    Some(vec![Edit::Set {
+        place: object.place.clone(),
+        is_entry: false,
+        keys: vec!["entrypoint".into()],
+        value: json!(["sh", "-c", script + "exec docker-entrypoint.sh \"$$@\"\n", "sh"]),
+    }])
+}
+
+/// Runs the script in an init container that has the image and the data volume of Redis.
+fn add_init_container(facts: &Facts<'_>, object: &Object, script: &str) -> Option<Vec<Edit>> {
+    let server = &facts.redis.server;
+    let data = &facts.redis.data;
+
+    // The edit would put rendered values into a chart's template, or the values of one overlay
+    // into a kustomize base.
+    let is_in_one_file = object
+        .places
+        .iter()
+        .filter(|(pointer, _)| pointer.starts_with(&server.id.pointer))
+        .all(|(_, place)| place.file == object.place.file);
+    let is_chart_template = object.place.file.iter().any(|part| part == "templates");
+    if !is_in_one_file || is_chart_template {
+        return None;
+    }
+
+    let mount = object.at(&data.mount)?;
+    let data_is_at_mount_root = data.dir == data.mount_path && data.below.is_empty();
+    if !data_is_at_mount_root || !mount["subPathExpr"].is_null() {
+        return None;
+    }
+
+    let redis_container = object.at(&server.id.pointer)?;
+    let mut init_container = json!({
+        "name": "convert-snapshot",
+        "image": redis_container["image"],
+        "workingDir": data.dir,
+        "command": ["sh", "-c", script]
+    });
+    // Quotas and Pod Security apply to init containers too.
+    for field in ["imagePullPolicy", "resources", "securityContext"] {
+        if !redis_container[field].is_null() {
+            init_container[field] = redis_container[field].clone();
+        }
+    }
+    init_container["volumeMounts"] = json!([mount]);
+
+    let pointer = format!("{}/initContainers", facts.workload(server)?.pod_spec());
+    let mut edits = vec![facts.push(&pointer, init_container)?];
     // In a rolling update the copy would come before the old pod's last save.
-    Some([added].into_iter().chain(facts.recreate()).collect())
+    edits.extend(facts.recreate());
+    Some(edits)
 }

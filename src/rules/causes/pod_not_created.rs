@@ -1,6 +1,7 @@
-//! The API server refuses the pods of a workload.
+//! Rule: the API server refuses to create the pods of a workload.
 
 use crate::{
+    manifest::Object,
     rules::{Rule, context::Context, explanation::Explanation},
     survival::{result::SymptomKind, view::ProblemKind},
 };
@@ -16,34 +17,40 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a missing pod with the last `FailedCreate` event of its workload.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let object = context.facts.workload(context.server())?.object;
-    let (workload, before) = (object.key().to_string(), &context.observation.before.view.members);
+    let workload = object.key().to_string();
+    let lacks = describe_lack_of_pods(context, &workload)?;
+
+    let warning = context.observation.warnings.iter().rfind(|warning| {
+        warning.reason == "FailedCreate" && is_workload_or_replica_set(&warning.object, object)
+    })?;
+
+    let why = format!("{workload} {lacks} pod: {}", warning.message);
+    Some(context.explain(why).at(object.place.clone()))
+}
+
+/// Returns the words that complete "WORKLOAD … pod", or `None` if no pod is missing.
+fn describe_lack_of_pods(context: &Context<'_>, workload: &str) -> Option<&'static str> {
     let pods: Vec<_> =
         context.view().members.iter().filter(|member| member.workload == workload).collect();
+    if context.is(&[ProblemKind::MissingPod]) {
+        return Some(if pods.is_empty() { "has no" } else { "lacks a" });
+    }
+
     // A rolling update keeps the old pod until it has a new one.
-    let is_rolling = context.symptom.kind == SymptomKind::StuckRollout
-        || context.observation.upgrade.is_some() && context.is(&[ProblemKind::NotReady]);
-    let lacks = if context.is(&[ProblemKind::MissingPod]) {
-        if pods.is_empty() { "has no" } else { "lacks a" }
-    } else if is_rolling && pods.iter().all(|pod| before.iter().any(|old| old.uid == pod.uid)) {
-        "gets no new"
-    } else {
-        return None;
-    };
-    let is_own = |name: &str| {
-        name == object.name()
-            || object.kind() == "Deployment"
-                && name.rsplit_once('-').is_some_and(|(owner, _)| owner == object.name())
-    };
-    let warning = context
-        .observation
-        .warnings
-        .iter()
-        .rfind(|warning| warning.reason == "FailedCreate" && is_own(&warning.object))?;
-    Some(
-        context
-            .explain(format!("{workload} {lacks} pod: {}", warning.message))
-            .at(object.place.clone()),
-    )
+    let is_unready_after_upgrade =
+        context.observation.upgrade.is_some() && context.is(&[ProblemKind::NotReady]);
+    let is_rolling = context.symptom.kind == SymptomKind::StuckRollout || is_unready_after_upgrade;
+    let old_pods = &context.observation.before.view.members;
+    let has_only_old_pods = pods.iter().all(|pod| old_pods.iter().any(|old| old.uid == pod.uid));
+    (is_rolling && has_only_old_pods).then_some("gets no new")
+}
+
+/// Whether this is the name of the workload, or of one of its ReplicaSets (`NAME-HASH`).
+fn is_workload_or_replica_set(name: &str, workload: &Object) -> bool {
+    let is_replica_set = workload.kind() == "Deployment"
+        && name.rsplit_once('-').is_some_and(|(owner, _)| owner == workload.name());
+    name == workload.name() || is_replica_set
 }

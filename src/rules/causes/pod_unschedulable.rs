@@ -1,4 +1,4 @@
-//! No node can run a pod.
+//! Rule: the scheduler finds no node for a pod.
 
 use crate::{
     rules::{Rule, context::Context, explanation::Explanation},
@@ -15,22 +15,30 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Words in the scheduler's message, each with the field of the manifest that it refers to.
+const FIELDS_BY_KEYWORD: [(&str, &str); 6] = [
+    ("anti-affinity", "affinity/podAntiAffinity"),
+    ("Insufficient", "resources"),
+    ("topology spread", "topologySpreadConstraints"),
+    ("selector", "nodeSelector"),
+    ("selector", "affinity/nodeAffinity"),
+    ("pod affinity", "affinity/podAffinity"),
+];
+
+/// Quotes the scheduler, and points at the constraint that it names.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let problem = context.problem_of(&[ProblemKind::Unschedulable])?;
-    let why = context.member().map_or_else(|| problem.text.clone(), ToString::to_string);
-    let fields = [
-        ("anti-affinity", "affinity/podAntiAffinity"),
-        ("Insufficient", "resources"),
-        ("topology spread", "topologySpreadConstraints"),
-        ("selector", "nodeSelector"),
-        ("selector", "affinity/nodeAffinity"),
-        ("pod affinity", "affinity/podAffinity"),
-    ];
-    let place = fields
+    let why = match context.member() {
+        Some(member) => member.to_string(),
+        None => problem.text.clone(),
+    };
+    let constraint_place = FIELDS_BY_KEYWORD
         .iter()
-        .filter(|(word, _)| why.contains(word))
+        .filter(|(keyword, _)| why.contains(keyword))
         .find_map(|(_, field)| context.field(field));
-    let explanation =
-        context.explain(why).at(context.facts.workload(context.server())?.object.place.clone());
-    Some(Explanation { released: Some(explanation.cause()), ..explanation.at(place) })
+
+    // The report's `causes` entry points at the workload, and the finding at the constraint.
+    let workload = context.facts.workload(context.server())?;
+    let explanation = context.explain(why).at(workload.object.place.clone());
+    Some(Explanation { released: Some(explanation.cause()), ..explanation.at(constraint_place) })
 }

@@ -1,4 +1,4 @@
-//! Nothing replaces a bare Pod.
+//! Rule: Redis runs in a bare Pod, which no controller replaces.
 
 use crate::{
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
@@ -19,17 +19,26 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a Pod that did not come back after the event.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context
-        .problem_of(&[ProblemKind::MissingPod])
-        .filter(|_| matches!(context.symptom.kind, SymptomKind::NotRecovered(_)))?;
+    let is_not_recovered = matches!(context.symptom.kind, SymptomKind::NotRecovered(_));
+    if !is_not_recovered || !context.is(&[ProblemKind::MissingPod]) {
+        return None;
+    }
+
     let object = context.facts.workload(context.server())?.object;
+    if object.kind() != "Pod" {
+        return None;
+    }
+
     let why = format!("{} is a Pod by itself: no controller creates it again", object.key());
-    (object.kind() == "Pod").then(|| context.explain(why).at(object.place.clone()).endangers_data())
+    Some(context.explain(why).at(object.place.clone()).endangers_data())
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    (facts.object()?.kind() == "Pod").then(|| {
-        facts.warn("nothing would replace this Pod after its deletion or the loss of its node")
-    })
+    if facts.object()?.kind() != "Pod" {
+        return None;
+    }
+
+    Some(facts.warn("nothing would replace this Pod after its deletion or the loss of its node"))
 }

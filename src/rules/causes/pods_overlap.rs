@@ -1,10 +1,16 @@
-//! The new pod runs before the old one has stopped.
+//! Rule: the new Redis pod starts before the old one has stopped, and misses its last writes.
 
 use super::rollout_waits_for_volume;
 use crate::{
     manifest::Edit,
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs},
-    survival::{Event, events::Replacement, result::SymptomKind, wordings::Logged},
+    survival::{
+        Event,
+        events::Replacement,
+        result::SymptomKind,
+        view::{Member, View},
+        wordings::Logged,
+    },
     verdicts::{finding::Finding, rule_ids, survival::Cause},
 };
 
@@ -25,90 +31,111 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains lost writes of a Redis without replicas, if its old and its new pod overlapped.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let (shard, old, event) = (context.shard()?, context.member()?, context.observation.event?);
+    let shard = context.shard()?;
+    let old_master = context.member()?;
+    let event = context.observation.event?;
     let before = &context.observation.before.view;
     if before.replicas().next().is_some() {
         return None;
     }
-    let saved = context.old_log().and_then(logs::final_save);
-    let started = context.new_log().and_then(|log| log.find(Logged::Initialized));
-    let both_ran = context.later_views().any(|view| {
-        view.redis().any(|(member, _)| member.uid == old.uid)
-            && view
-                .redis()
-                .any(|(member, _)| before.members.iter().all(|known| known.uid != member.uid))
-    });
-    let early = started.zip(saved).map_or(both_ran && event.spec().graceful, |(started, saved)| {
-        logs::in_order(started, saved)
-    });
-    let (why, hint) = match context.symptom.kind {
-        SymptomKind::LostInFlight { two_masters, .. } if two_masters || both_ran || early => {
+
+    let save_line = context.old_log().and_then(logs::final_save);
+    let start_line = context.new_log().and_then(|log| log.find(Logged::Initialized));
+    let ran_together =
+        context.later_views().any(|view| has_old_and_new_pod(view, before, old_master));
+    let started_before_save = match (start_line, save_line) {
+        (Some(start_line), Some(save_line)) => logs::in_order(start_line, save_line),
+        _ => ran_together && event.spec().graceful,
+    };
+
+    let overlapped = ran_together || started_before_save;
+    let (why, strategy_hint) = match context.symptom.kind {
+        SymptomKind::LostInFlight { two_masters, .. } if two_masters || overlapped => {
             ("the new pod starts while the old one still takes writes", "")
         }
-        SymptomKind::Lost { .. } if early && !shard.persistence.append_only => {
+        SymptomKind::Lost { .. } if started_before_save && !shard.persistence.append_only => {
             ("the new pod starts before the old one has saved", ": set strategy.type to Recreate")
         }
         _ => return None,
     };
-    let object = context.facts.workload(context.server())?.object;
-    let explanation = Explanation {
-        evidence: started.into_iter().chain(saved).map(str::to_owned).collect(),
-        ..context.explain(why)
-    };
-    let replacement = event.traits().replacement;
-    Some(
-        if (replacement == Some(Replacement::ByStrategy) || event.changes_manifests())
-            && object.kind() == "Deployment"
-            && object.str_at("/spec/strategy/type") != Some("Recreate")
-        {
-            let place = object.place_of("/spec/strategy");
-            Explanation {
-                released: Some(Cause { text: format!("{why}{hint}"), place: Some(place.clone()) }),
-                ..explanation.at(place)
-            }
-        } else if replacement == Some(Replacement::Forced) || object.kind() == "StatefulSet" {
-            explanation.fix("Do not force-delete a pod while its Redis still runs.")
-        } else {
-            explanation
-                .about(object, "/kind")
-                .fix("Use a StatefulSet with the same claim: it waits until the old pod is gone.")
-                .endangers_data()
-        },
-    )
+
+    let evidence = [start_line, save_line].into_iter().flatten().map(str::to_owned).collect();
+    let explanation = Explanation { evidence, ..context.explain(why) };
+    add_advice(context, event, explanation, strategy_hint)
 }
 
+/// Whether the old master answers in this view, and so does a Redis in a pod that is new.
+fn has_old_and_new_pod(view: &View, before: &View, old_master: &Member) -> bool {
+    let has_old_pod = view.redis().any(|(member, _)| member.uid == old_master.uid);
+    let has_new_pod = view.redis().any(|(member, _)| is_new_pod(member, before));
+    has_old_pod && has_new_pod
+}
+
+fn is_new_pod(member: &Member, before: &View) -> bool {
+    before.members.iter().all(|old| old.uid != member.uid)
+}
+
+/// Adds the advice that fits the way in which the event replaced the pod. If the Deployment's
+/// strategy is to blame, `strategy_hint` is appended to the report's `causes` entry.
+fn add_advice(
+    context: &Context<'_>,
+    event: Event,
+    explanation: Explanation,
+    strategy_hint: &str,
+) -> Option<Explanation> {
+    let object = context.facts.workload(context.server())?.object;
+    let replacement = event.traits().replacement;
+
+    let is_rollout = replacement == Some(Replacement::ByStrategy) || event.changes_manifests();
+    let has_rolling_strategy =
+        object.kind() == "Deployment" && object.str_at("/spec/strategy/type") != Some("Recreate");
+    if is_rollout && has_rolling_strategy {
+        let place = object.place_of("/spec/strategy");
+        let text = format!("{}{strategy_hint}", explanation.why);
+        let cause = Cause { text, place: Some(place.clone()) };
+        return Some(Explanation { released: Some(cause), ..explanation.at(place) });
+    }
+
+    if replacement == Some(Replacement::Forced) || object.kind() == "StatefulSet" {
+        return Some(explanation.fix("Do not force-delete a pod while its Redis still runs."));
+    }
+
+    let fix = "Use a StatefulSet with the same claim: it waits until the old pod is gone.";
+    Some(explanation.about(object, "/kind").fix(fix).endangers_data())
+}
+
+/// Warns if a rollout would run two Redis on one volume, or behind one Service.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let place = || Some(facts.object()?.place_of("/spec/strategy"));
     if !rollout_waits_for_volume::starts_new_pod_first(facts)
         || rollout_waits_for_volume::check(facts).is_some()
     {
         return None;
     }
+
+    let strategy_place = facts.object().map(|object| object.place_of("/spec/strategy"));
     if facts.is_persistent() {
-        return Some(
-            facts
-                .warn(
-                    "a rollout would start the new pod on the volume of the old one, which still \
-                     writes",
-                )
-                .at(place()),
-        );
+        let why = "a rollout would start the new pod on the volume of the old one, which still \
+                   writes";
+        return Some(facts.warn(why).at(strategy_place));
     }
-    let service = facts
-        .redis
-        .server
-        .services
-        .first()
-        .filter(|_| facts.pods() == 1 && !facts.redis.replicates)?;
+
+    let is_single_redis = facts.pods() == 1 && !facts.redis.replicates;
+    if !is_single_redis {
+        return None;
+    }
+
+    let service = facts.redis.server.services.first()?;
     let why = format!(
         "a rollout would put two Redis behind Service {}: clients of one miss the keys and \
          messages of the other",
         service.key.name
     );
-    Some(facts.warn(why).at(place()).hint_if(true))
+    Some(facts.warn(why).at(strategy_place).hint_if(true))
 }
 
+/// Sets the Deployment's strategy to `Recreate`.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     Some(vec![facts.recreate()?])
 }

@@ -1,10 +1,10 @@
-//! A NetworkPolicy keeps the Redis pods from each other.
+//! Rule: a NetworkPolicy blocks the traffic between the Redis pods, or between the Sentinels.
 
 use crate::{
     manifest::{
         Object, Source,
         network_policy::{Decision, Direction, Pod, decide},
-        roles::Server,
+        roles::{ContainerId, Server},
     },
     rules::{Facts, Rule, context::Context, draft::Draft, explanation::Explanation},
     survival::view::ProblemKind,
@@ -27,9 +27,20 @@ pub(in crate::rules) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// A connection that replication or Sentinel needs.
+struct ServerLink<'a> {
+    from: &'a Server,
+    to: &'a Server,
+}
+
+/// Explains Sentinels that do not reach their peers.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.problem_of(&[ProblemKind::SentinelWithoutPeers])?;
-    let (policy, port) = (separating(context.facts, context.server())?, context.server().port);
+    if !context.is(&[ProblemKind::SentinelWithoutPeers]) {
+        return None;
+    }
+
+    let policy = blocking_policy(context.facts, context.server())?;
+    let port = context.server().port;
     let why = format!(
         "the Sentinels do not reach each other: no NetworkPolicy admits their own pods at port \
          {port}"
@@ -37,35 +48,40 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
     Some(context.explain(why).at(policy.place_of("/spec/ingress")))
 }
 
+/// Warns if a policy separates the Redis pods, or else the pods of a Sentinel workload.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    if let Some(policy) = separating(facts, &facts.redis.server).filter(|_| facts.is_replicated()) {
+    if let Some(policy) = blocking_policy(facts, &facts.redis.server)
+        && facts.is_replicated()
+    {
         let why = "the replicas could not reach their master: no NetworkPolicy admits the Redis \
                    pods themselves";
         return Some(facts.warn(why).about(policy, "/spec"));
     }
-    let mut sentinels = facts
-        .sentinels()
-        .into_iter()
-        .map(|sentinel| &sentinel.server)
-        .filter(|server| server.replicas > Some(1));
-    let (policy, port) =
-        sentinels.find_map(|server| Some((separating(facts, server)?, server.port)))?;
-    let why = format!(
-        "the Sentinels could not reach each other: no NetworkPolicy admits their own pods at port \
-         {port}"
-    );
-    Some(facts.warn(why).about(policy, "/spec/ingress"))
+
+    for sentinel in facts.sentinels() {
+        let server = &sentinel.server;
+        if server.replicas > Some(1)
+            && let Some(policy) = blocking_policy(facts, server)
+        {
+            let why = format!(
+                "the Sentinels could not reach each other: no NetworkPolicy admits their own pods \
+                 at port {}",
+                server.port
+            );
+            return Some(facts.warn(why).about(policy, "/spec/ingress"));
+        }
+    }
+    None
 }
 
-/// No run enforces the policy of a network plugin, so none shows that the servers reach each other
-/// under it.
+/// Reports a network plugin's own policy that may block a connection between the servers.
+///
+/// Runs do not enforce such policies, so a run cannot show that the connection works.
 pub(in crate::rules) fn undecided(facts: &Facts<'_>) -> Option<Draft> {
-    let mut open = facts.usage.undecided_links.iter();
-    let policy = &open
-        .find(|link| {
-            links(facts).iter().any(|(from, to)| from.id == link.from && to.id == link.to)
-        })?
-        .policy;
+    let undecided_links = &facts.usage.undecided_links;
+    let link = undecided_links.iter().find(|link| must_connect(facts, &link.from, &link.to))?;
+    let policy = &link.policy;
+
     let why = format!(
         "the servers may not reach each other: the files do not show that {} admits them",
         policy.title
@@ -76,36 +92,55 @@ pub(in crate::rules) fn undecided(facts: &Facts<'_>) -> Option<Draft> {
     Some(Draft::new(&RULE, facts.warn(why).at(policy.place.clone()).predicted().fails(source)))
 }
 
-/// Which servers must connect to which.
-fn links<'f>(facts: &'f Facts<'_>) -> Vec<(&'f Server, &'f Server)> {
-    let own = &facts.redis.server;
-    let mut links: Vec<(&Server, &Server)> = Vec::new();
-    let follows_another =
+fn must_connect(facts: &Facts<'_>, from: &ContainerId, to: &ContainerId) -> bool {
+    required_links(facts).iter().any(|link| link.from.id == *from && link.to.id == *to)
+}
+
+/// Returns the connections to the Redis under test, and those between its Sentinels.
+fn required_links<'a>(facts: &Facts<'a>) -> Vec<ServerLink<'a>> {
+    let tested = &facts.redis.server;
+    let mut links = Vec::new();
+
+    let follows_another_workload =
         facts.redis.replicates && !facts.is_watched() && facts.roles.redis.len() > 1;
-    if facts.is_replicated() && !follows_another {
-        links.push((own, own));
+    if facts.is_replicated() && !follows_another_workload {
+        links.push(ServerLink { from: tested, to: tested });
     }
+
     for other in &facts.roles.redis {
-        // Under Sentinels, or in a StatefulSet, the master is usually one of its own pods.
+        // Under Sentinels, or in a StatefulSet, the master is usually one of the workload's own
+        // pods.
         let may_hold_master =
             !facts.roles.sentinels.is_empty() || other.server.id.workload.kind == "StatefulSet";
         let follows_by_script = other.replicates
             && !may_hold_master
             && other.server.configured_masters().next().is_none();
-        if other.server.names_as_master(own) || follows_by_script && !facts.redis.replicates {
-            links.push((&other.server, own));
+        let may_follow_tested = follows_by_script && !facts.redis.replicates;
+        if other.server.names_as_master(tested) || may_follow_tested {
+            links.push(ServerLink { from: &other.server, to: tested });
         }
     }
+
     for sentinel in facts.sentinels() {
-        links.extend([(&sentinel.server, own), (&sentinel.server, &sentinel.server)]);
+        links.push(ServerLink { from: &sentinel.server, to: tested });
+        links.push(ServerLink { from: &sentinel.server, to: &sentinel.server });
     }
-    links.retain(|(from, to)| from.id.workload != to.id.workload || to.replicas != Some(1));
+
+    // Within a workload that has a single pod, no traffic leaves that pod.
+    links
+        .retain(|link| link.from.id.workload != link.to.id.workload || link.to.replicas != Some(1));
     links
 }
 
-/// The first policy that selects the pods of this server, if none admits them to each other.
-fn separating<'a>(facts: &Facts<'a>, server: &Server) -> Option<&'a Object> {
-    let workload = facts.workload(server).filter(|_| server.port != 0)?;
+/// Returns the first policy that selects the server's pods, if no policy lets these pods connect to
+/// each other.
+fn blocking_policy<'a>(facts: &Facts<'a>, server: &Server) -> Option<&'a Object> {
+    // Port 0 turns off the listener without TLS.
+    if server.port == 0 {
+        return None;
+    }
+
+    let workload = facts.workload(server)?;
     let pod = Pod::of(facts.set, &workload);
     match decide(facts.set, Direction::Ingress, &pod, &pod, server.port) {
         Decision::Denied(policy) => Some(policy),

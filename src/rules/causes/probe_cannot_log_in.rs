@@ -1,4 +1,4 @@
-//! A probe or a healthcheck has another password than Redis.
+//! Rule: a probe or a Compose healthcheck does not have the password of Redis.
 
 use crate::{
     manifest::roles::Command,
@@ -22,12 +22,14 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Reports the first probe that cannot log in. A Redis with ACL users is not checked.
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let has_users =
         ["user", "aclfile"].iter().any(|name| facts.redis.server.config.setting(name).is_some());
     if has_users || facts.redis.password.is_none() {
         return Vec::new();
     }
+
     let password = facts.known("requirepass", "");
     ["readinessProbe", "livenessProbe", "startupProbe"]
         .into_iter()
@@ -36,42 +38,54 @@ fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
         .collect()
 }
 
+/// Explains why the probe cannot log in. `password` is `None` if the manifests do not show it.
 fn explain(facts: &Facts<'_>, probe: &str, password: Option<&str>) -> Option<Explanation> {
     let needs_pong = facts.needs_pong(probe)?;
+    let wrong_login = describe_wrong_login(facts, probe, password)?;
+
+    let name = if facts.is_compose(&facts.redis.server) { "healthcheck" } else { probe };
+    let effect = if needs_pong { "never passes" } else { "passes whatever state Redis is in" };
+    Some(facts.warn_at(probe, format!("the {name} gets NOAUTH and {effect}: it has {wrong_login}")))
+}
+
+/// Describes what the probe sends instead of the password. Returns `None` if the probe may be able
+/// to log in, or if its failure is harmless.
+fn describe_wrong_login(facts: &Facts<'_>, probe: &str, password: Option<&str>) -> Option<String> {
+    let server = &facts.redis.server;
     let commands = facts.probe_commands(probe);
     let has_shell = commands.first()?.is_followed;
-    let arguments = commands.iter().find(|command| command.is_redis_cli())?.arguments();
-    let given = arguments
-        .iter()
-        .map(String::as_str)
-        .skip_while(|word| !["-a", "--pass"].contains(word))
-        .nth(1);
-    let has_variable = facts
-        .set
-        .environment(&facts.container(&facts.redis.server)?)
-        .iter()
-        .any(|variable| variable.name.ends_with("CLI_AUTH"));
-    let is_compose = facts.is_compose(&facts.redis.server);
-    let unfilled = given
-        .filter(|given| Some(*given) != password)
-        .and_then(|given| unfilled(facts, given, has_shell));
-    let what = match given {
-        _ if let Some(what) = &unfilled => what.as_str(),
-        _ if password.is_none_or(|password| {
-            commands.iter().any(|command| may_log_in(command, password))
-        }) =>
-        {
-            return None;
-        }
-        Some(_) => "another password than Redis",
-        // A probe that only shows that the process runs is common, and harmless unless something
-        // waits for it.
-        None if !has_variable && is_compose && facts.object()?.is_awaited() => "no password",
-        None => return None,
-    };
-    let name = if is_compose { "healthcheck" } else { probe };
-    let effect = if needs_pong { "never passes" } else { "passes whatever state Redis is in" };
-    Some(facts.warn_at(probe, format!("the {name} gets NOAUTH and {effect}: it has {what}")))
+    let redis_cli = commands.iter().find(|command| command.is_redis_cli())?;
+    let sent_password = password_argument(redis_cli);
+    let environment = facts.set.environment(&facts.container(server)?);
+
+    if let Some(argument) = sent_password
+        && sent_password != password
+        && let Some(description) = describe_unexpanded_variable(facts, argument, has_shell)
+    {
+        return Some(description);
+    }
+
+    let password = password?;
+    if commands.iter().any(|command| may_log_in(command, password)) {
+        return None;
+    }
+    if sent_password.is_some() {
+        return Some("another password than Redis".to_owned());
+    }
+
+    // A probe that only shows that the process runs is common. It is harmless unless another
+    // Compose service waits for it.
+    let has_auth_variable = environment.iter().any(|variable| variable.name.ends_with("CLI_AUTH"));
+    if !has_auth_variable && facts.is_compose(server) && facts.object()?.is_awaited() {
+        return Some("no password".to_owned());
+    }
+    None
+}
+
+/// Returns the argument after `-a` or `--pass`.
+fn password_argument(redis_cli: &Command) -> Option<&str> {
+    let arguments = redis_cli.arguments().iter().map(String::as_str);
+    arguments.skip_while(|word| !["-a", "--pass"].contains(word)).nth(1)
 }
 
 /// Whether a command has the password, an unknown value, a URL with a login, or another way to log
@@ -82,24 +96,35 @@ fn may_log_in(command: &Command, password: &str) -> bool {
     command.is_given("AUTH") || command.arguments().iter().any(has_login)
 }
 
-/// What a probe has in place of the password, if that is a variable of the container which nothing
-/// fills in.
-fn unfilled(facts: &Facts<'_>, word: &str, has_shell: bool) -> Option<String> {
-    let (container, name) = (
-        facts.container(&facts.redis.server)?,
-        word.strip_prefix('$')?.trim_matches(['$', '{', '}', '(', ')']),
-    );
-    facts.set.environment(&container).iter().find(|variable| variable.name == name)?;
-    if !word.starts_with("$(") {
-        return (!has_shell).then(|| format!("the variable {name} and no shell that fills it in"));
+/// Describes the password argument, if it refers to a variable of the container and neither a shell
+/// nor Kubernetes expands that reference.
+fn describe_unexpanded_variable(
+    facts: &Facts<'_>,
+    argument: &str,
+    has_shell: bool,
+) -> Option<String> {
+    let container = facts.container(&facts.redis.server)?;
+    let name = argument.strip_prefix('$')?.trim_matches(['$', '{', '}', '(', ')']);
+    if !facts.set.environment(&container).iter().any(|variable| variable.name == name) {
+        return None;
     }
-    let is_literal = container
+
+    // Kubernetes expands `$(NAME)`. The other forms need a shell.
+    if !argument.starts_with("$(") {
+        if has_shell {
+            return None;
+        }
+        return Some(format!("the variable {name} and no shell that fills it in"));
+    }
+
+    let has_literal_value = container
         .items("env")
         .any(|(_, variable)| variable["name"] == name && variable["value"].is_string());
-    (!is_literal).then(|| {
-        format!(
-            "the variable {name}, and in a probe Kubernetes fills in only variables with a \
-             literal value"
-        )
-    })
+    if has_literal_value {
+        return None;
+    }
+    Some(format!(
+        "the variable {name}, and in a probe Kubernetes fills in only variables with a literal \
+         value"
+    ))
 }

@@ -1,4 +1,4 @@
-//! The liveness probe restarts a Redis that cannot write its files.
+//! Rule: the liveness probe restarts Redis while its volume is full.
 
 use crate::{
     manifest::Edit,
@@ -25,36 +25,42 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a restart or lost writes, if the liveness probe failed on the full volume.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let capacity = context
-        .observation
-        .capacity
-        .as_ref()
-        .filter(|_| context.observation.ended_on_full_volume())?;
-    capacity.probe("liveness").filter(|probe| {
-        probe.passes == Some(false)
-            && (context.limit(Limit::Liveness).is_some() || context.shard().is_some())
-    })?;
-    let explanation = context
-        .explain("the liveness probe restarts Redis while its volume is full")
-        .at(context.field("livenessProbe"));
-    Some(explanation.quote(capacity.reply.as_deref()))
+    let capacity = context.observation.capacity.as_ref()?;
+    if !context.observation.ended_on_full_volume() {
+        return None;
+    }
+
+    let probe_failed = capacity.probe("liveness")?.passes == Some(false);
+    let restarted_or_lost_writes =
+        context.limit(Limit::Liveness).is_some() || context.shard().is_some();
+    if !probe_failed || !restarted_or_lost_writes {
+        return None;
+    }
+
+    let why = "the liveness probe restarts Redis while its volume is full";
+    Some(context.explain(why).at(context.field("livenessProbe")).quote(capacity.reply.as_deref()))
 }
 
+/// Warns if the liveness probe of a persistent Redis accepts only `PONG`.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_strict = facts.is_persistent()
-        && facts.needs_pong("livenessProbe")?
-        && !facts.probe_commands("livenessProbe").iter().any(|command| command.is_given("MISCONF"));
-    is_strict.then(|| {
-        facts.warn_at(
-            "livenessProbe",
-            "the liveness probe would restart Redis while its volume is full: it accepts only PONG",
-        )
-    })
+    if !facts.is_persistent() || !facts.needs_pong("livenessProbe")? {
+        return None;
+    }
+
+    let commands = facts.probe_commands("livenessProbe");
+    if commands.iter().any(|command| command.is_given("MISCONF")) {
+        return None;
+    }
+
+    let why =
+        "the liveness probe would restart Redis while its volume is full: it accepts only PONG";
+    Some(facts.warn_at("livenessProbe", why))
 }
 
+/// Replaces the probe's command with a `ping` that accepts any answer.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![
-        facts.set_in_container("livenessProbe/exec", json!({"command": ["redis-cli", "ping"]}))?,
-    ])
+    let exec = json!({"command": ["redis-cli", "ping"]});
+    Some(vec![facts.set_in_container("livenessProbe/exec", exec)?])
 }

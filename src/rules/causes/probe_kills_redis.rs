@@ -1,4 +1,4 @@
-//! A liveness or startup probe restarts the container.
+//! Rule: a liveness or startup probe restarts a working server, typically while it loads its data.
 
 use crate::{
     manifest::Edit,
@@ -6,7 +6,7 @@ use crate::{
     survival::{Event, capacity::size, result::Limit, view::ProblemKind, wordings::Logged},
     verdicts::finding::{Finding, FixKind},
 };
-use serde_json::json;
+use serde_json::{Value, json};
 
 pub(super) const RULE: Rule = Rule {
     id: "probe-kills-redis",
@@ -29,71 +29,93 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// The assumed size of the data if Redis has no memory limit.
+const ASSUMED_DATA_BYTES: u64 = 1 << 30;
+/// How fast Redis loads small keys on a fast core.
+const LOADED_BYTES_PER_SECOND: u64 = 200 << 20;
+
+// The defaults of Kubernetes for a probe.
+const DEFAULT_FAILURE_THRESHOLD: u64 = 3;
+const DEFAULT_PERIOD_SECONDS: u64 = 10;
+const DEFAULT_TIMEOUT_SECONDS: u64 = 1;
+
+// The exit codes of a process that a signal has ended.
+const SIGKILL_EXIT: i32 = 137;
+const SIGTERM_EXIT: i32 = 143;
+
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if let Some(probe) =
-        context.limit(Limit::LoadingTime).and_then(|capacity| capacity.probe_against_loading())
+    if let Some(capacity) = context.limit(Limit::LoadingTime)
+        && let Some(probe) = capacity.probe_against_loading()
     {
-        let kill = context
-            .observation
-            .warnings
-            .iter()
-            .find(|warning| warning.message.contains(&format!("failed {} probe", probe.kind)));
-        let verb = if kill.is_some() { "kills" } else { "may kill" };
-        let explanation = context.explain(format!(
-            "the {} probe {verb} Redis while it loads a full data set",
-            probe.kind
-        ));
-        let explanation = explanation
-            .at(context.field(&format!("{}Probe", probe.kind)))
-            .quote(kill.map(|kill| kill.message.as_str()));
-        return Some(advise(context, explanation.predicted_if(kill.is_none()), &probe.kind));
+        return Some(explain_loading_time(context, &probe.kind));
     }
-    context.problem_of(&[ProblemKind::Crash, ProblemKind::NotReady])?;
-    // With any other exit code the process failed by itself.
-    let member = context
-        .member()
-        .filter(|member| matches!(member.last_exit, None | Some((_, 0 | 137 | 143))))?;
-    let (probe, warning) = context
-        .observation
-        .warnings
-        .iter()
-        .rev()
-        .filter(|warning| warning.object == member.pod)
-        .find_map(|warning| Some((warning.killing_probe(&member.container)?, warning)))?;
-    let loading = context
-        .logs()
-        .rev()
-        .take(2)
-        .any(|log| log.has(Logged::Initialized) && !log.has(Logged::Ready));
-    let why = format!(
-        "the {probe} probe kills {}{}",
-        if member.is_sentinel { "Sentinel" } else { "Redis" },
-        if loading { " while it loads its data" } else { "" }
-    );
-    let explanation = context
-        .explain(why)
-        .at(context.field(&format!("{probe}Probe")))
-        .quote(warning.message.as_str());
-    if loading {
-        return Some(advise(context, explanation, probe));
-    }
-    let explanation = if probe == "startup" {
-        explanation.fixed_by(FixKind::LongerStartupProbe)
-    } else {
-        explanation
-    };
-    Some(
-        explanation
-            .fix("Check the probe's command, port and password, and the time that it allows."),
-    )
+    explain_restart(context)
 }
 
-fn advise(context: &Context<'_>, explanation: Explanation, probe: &str) -> Explanation {
-    let explanation = explanation.fixed_by(if probe == "startup" {
-        FixKind::LongerStartupProbe
-    } else {
-        FixKind::NewStartupProbe
-    });
+/// Explains that a full data set takes longer to load than the probe allows. `probe` is `startup`
+/// or `liveness`.
+fn explain_loading_time(context: &Context<'_>, probe: &str) -> Explanation {
+    let kill_message = format!("failed {probe} probe");
+    let warnings = &context.observation.warnings;
+    let kill = warnings.iter().find(|warning| warning.message.contains(&kill_message));
+
+    let verb = if kill.is_some() { "kills" } else { "may kill" };
+    let explanation = context
+        .explain(format!("the {probe} probe {verb} Redis while it loads a full data set"))
+        .at(context.field(&format!("{probe}Probe")))
+        .quote(kill.map(|kill| kill.message.as_str()))
+        .predicted_if(kill.is_none());
+    advise_startup_probe(context, explanation, probe)
+}
+
+/// Explains a container that crash-loops or is not ready, if the kubelet killed it because of a
+/// probe.
+fn explain_restart(context: &Context<'_>) -> Option<Explanation> {
+    if !context.is(&[ProblemKind::Crash, ProblemKind::NotReady]) {
+        return None;
+    }
+
+    // With any other exit code the process failed by itself.
+    let member = context.member()?;
+    if !matches!(member.last_exit, None | Some((_, 0 | SIGKILL_EXIT | SIGTERM_EXIT))) {
+        return None;
+    }
+
+    let newest_first = context.observation.warnings.iter().rev();
+    let (probe, warning) = newest_first
+        .filter(|warning| warning.object == member.pod)
+        .find_map(|warning| Some((warning.killing_probe(&member.container)?, warning)))?;
+    let mut last_two_logs = context.logs().rev().take(2);
+    let was_loading =
+        last_two_logs.any(|log| log.has(Logged::Initialized) && !log.has(Logged::Ready));
+
+    let program = if member.is_sentinel { "Sentinel" } else { "Redis" };
+    let when = if was_loading { " while it loads its data" } else { "" };
+    let mut explanation = context
+        .explain(format!("the {probe} probe kills {program}{when}"))
+        .at(context.field(&format!("{probe}Probe")))
+        .quote(warning.message.as_str());
+    if was_loading {
+        return Some(advise_startup_probe(context, explanation, probe));
+    }
+
+    if probe == "startup" {
+        explanation = explanation.fixed_by(FixKind::LongerStartupProbe);
+    }
+    let fix = "Check the probe's command, port and password, and the time that it allows.";
+    Some(explanation.fix(fix))
+}
+
+/// Advises a startup probe that covers the loading time. `probe` is the kind of probe that failed.
+fn advise_startup_probe(
+    context: &Context<'_>,
+    explanation: Explanation,
+    probe: &str,
+) -> Explanation {
+    let fix_kind =
+        if probe == "startup" { FixKind::LongerStartupProbe } else { FixKind::NewStartupProbe };
+    let explanation = explanation.fixed_by(fix_kind);
+
     match context.field("startupProbe") {
         Some(_) if probe == "startup" => explanation
             .fix("Raise the `failureThreshold` of the startup probe to cover the loading time."),
@@ -102,43 +124,57 @@ fn advise(context: &Context<'_>, explanation: Explanation, probe: &str) -> Expla
     }
 }
 
+/// Warns if the liveness probe gives up before Redis can have loaded a full data set.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let liveness = facts
-        .value("livenessProbe")
-        .filter(|_| facts.needs_pong("livenessProbe") == Some(true) && facts.is_persistent())?;
-    let number = |field: &str, default| liveness[field].as_u64().unwrap_or(default);
-    let seconds = number("initialDelaySeconds", 0)
-        .saturating_add(number("failureThreshold", 3).saturating_mul(number("periodSeconds", 10)));
-    let capacity = facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set));
-    let is_guarded =
+    let liveness = facts.value("livenessProbe")?;
+    if facts.needs_pong("livenessProbe") != Some(true) || !facts.is_persistent() {
+        return None;
+    }
+
+    let startup_probe_may_wait =
         facts.value("startupProbe").is_some() && facts.needs_pong("startupProbe") != Some(false);
-    let amount = capacity
-        .map_or_else(|| "any amount of data".to_owned(), |bytes| format!("up to {}", size(bytes)));
+    let allowed_seconds = seconds_until_kill(liveness);
+    let capacity = facts.redis.maxmemory().flatten().or(facts.redis.memory_limit(facts.set));
+    let loading_seconds = capacity.unwrap_or(ASSUMED_DATA_BYTES) / LOADED_BYTES_PER_SECOND;
+    if startup_probe_may_wait || allowed_seconds >= loading_seconds {
+        return None;
+    }
+
+    let amount = match capacity {
+        Some(bytes) => format!("up to {}", size(bytes)),
+        None => "any amount of data".to_owned(),
+    };
     let why = format!(
-        "the liveness probe may kill Redis while it loads: it allows {seconds} s for {amount}"
+        "the liveness probe may kill Redis while it loads: it allows {allowed_seconds} s for \
+         {amount}"
     );
-    (!is_guarded && seconds < capacity.unwrap_or(USUAL_CAPACITY) / LOADED_PER_SECOND).then(|| {
-        facts
-            .warn_at("livenessProbe", why)
-            .fixed_by(FixKind::NewStartupProbe)
-            .hint_if(capacity.is_none())
-    })
+    let explanation = facts.warn_at("livenessProbe", why).fixed_by(FixKind::NewStartupProbe);
+    Some(explanation.hint_if(capacity.is_none()))
 }
 
+/// Returns how long a probe may fail after the start before the kubelet kills the container.
+fn seconds_until_kill(probe: &Value) -> u64 {
+    let delay = probe["initialDelaySeconds"].as_u64().unwrap_or(0);
+    let failures = probe["failureThreshold"].as_u64().unwrap_or(DEFAULT_FAILURE_THRESHOLD);
+    let period = probe["periodSeconds"].as_u64().unwrap_or(DEFAULT_PERIOD_SECONDS);
+    delay.saturating_add(failures.saturating_mul(period))
+}
+
+/// Gives the startup probe more time, or adds one with the command of the liveness probe.
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     if finding.fix.as_ref()?.kind? == FixKind::LongerStartupProbe {
-        let threshold = facts.value("startupProbe")?["failureThreshold"].as_u64().unwrap_or(3);
-        return Some(vec![facts.set_in_container(
-            "startupProbe/failureThreshold",
-            threshold.saturating_mul(10).max(60),
-        )?]);
+        let startup = facts.value("startupProbe")?;
+        let threshold = startup["failureThreshold"].as_u64().unwrap_or(DEFAULT_FAILURE_THRESHOLD);
+        let raised = threshold.saturating_mul(10).max(60);
+        return Some(vec![facts.set_in_container("startupProbe/failureThreshold", raised)?]);
     }
+
     let liveness = facts.value("livenessProbe")?;
-    let startup = json!({"exec": liveness.get("exec")?, "periodSeconds": 2, "timeoutSeconds": liveness["timeoutSeconds"].as_u64().unwrap_or(1), "failureThreshold": 300});
+    let startup = json!({
+        "exec": liveness.get("exec")?,
+        "periodSeconds": 2,
+        "timeoutSeconds": liveness["timeoutSeconds"].as_u64().unwrap_or(DEFAULT_TIMEOUT_SECONDS),
+        "failureThreshold": 300
+    });
     Some(vec![facts.set_in_container("startupProbe", startup)?])
 }
-
-/// What a Redis without a limit is taken to hold.
-const USUAL_CAPACITY: u64 = 1 << 30;
-/// Bytes of small keys that a fast core loads.
-const LOADED_PER_SECOND: u64 = 200 << 20;

@@ -1,4 +1,4 @@
-//! Redis refuses other hosts.
+//! Rule: Redis or Sentinel is in protected mode, and refuses connections from other hosts.
 
 use crate::{
     rules::{Facts, Rule, context::Context, explanation::Explanation},
@@ -20,31 +20,40 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a server that refused a connection because of protected mode.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.problem_of(&[ProblemKind::Protected])?;
-    let program = if context.member().is_some_and(|member| member.is_sentinel) {
-        "Sentinel"
-    } else {
-        "Redis"
-    };
+    if !context.is(&[ProblemKind::Protected]) {
+        return None;
+    }
+
+    let is_sentinel = context.member().is_some_and(|member| member.is_sentinel);
+    let program = if is_sentinel { "Sentinel" } else { "Redis" };
     let why = format!("{program} serves no other pod: it is in protected mode and has no password");
     let cause = context.explain(format!("{why}; set one, or `protected-mode no`")).cause();
+    let place = context.server().config.place_of("protected-mode");
+    let explanation = Explanation { released: Some(cause), ..context.explain(why).at(place) };
+
     // ACL users replace `requirepass`.
     let has_users = ["aclfile", "user"].iter().any(|name| context.setting(name).is_some());
-    let fix = has_users.then(|| "Give the ACL user `default` a password.".to_owned());
-    Some(Explanation {
-        released: Some(cause),
-        fix,
-        ..context.explain(why).at(context.server().config.place_of("protected-mode"))
-    })
+    if has_users {
+        return Some(explanation.fix("Give the ACL user `default` a password."));
+    }
+    Some(explanation)
 }
 
+/// Warns if the manifests set `protected-mode yes` without a password.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    if facts.known("protected-mode", "no")? != "yes" || facts.has_login() {
+        return None;
+    }
+
+    // Before Redis 7, any `bind` turns protected mode off.
     let server = &facts.redis.server;
-    // Before Redis 7, any `bind` lifts it.
-    let is_lifted = server.id.image.major().is_some_and(|major| major < 7)
-        && server.config.setting("bind").is_some();
+    let is_before_7 = server.id.image.major().is_some_and(|major| major < 7);
+    if is_before_7 && server.config.setting("bind").is_some() {
+        return None;
+    }
+
     let why = "Redis would serve no other pod: it is in protected mode and has no password";
-    (facts.known("protected-mode", "no")? == "yes" && !facts.has_login() && !is_lifted)
-        .then(|| facts.warn_of("protected-mode", why).fails(facts.start_source()))
+    Some(facts.warn_of("protected-mode", why).fails(facts.start_source()))
 }

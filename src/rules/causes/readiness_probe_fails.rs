@@ -1,4 +1,4 @@
-//! A running server never becomes ready.
+//! Rule: a server answers, but its readiness probe or Compose healthcheck fails.
 
 use crate::{
     rules::{Facts, Rule, context::Context, explanation::Explanation},
@@ -16,38 +16,38 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a pod that is not ready with the kubelet's last event about its readiness probe.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.problem_of(&[ProblemKind::NotReady])?;
+    if !context.is(&[ProblemKind::NotReady]) {
+        return None;
+    }
+
     let member = context.member().filter(|member| member.answers())?;
     let warning = context.observation.warnings.iter().rfind(|warning| {
         warning.object == member.pod && warning.message.starts_with("Readiness probe")
     })?;
-    // The event does not name the container.
-    let mut probed = context
-        .facts
-        .workload(context.server())?
-        .containers()
-        .filter(|container| container.json["readinessProbe"].is_object());
-    let place = context.field("readinessProbe").filter(|_| probed.nth(1).is_none());
-    Some(
-        context
-            .explain("the server answers, but a readiness probe of its pod fails")
-            .at(place)
-            .quote(warning.message.as_str()),
-    )
+
+    // The event does not name the container, so with several probes it is unknown which one failed.
+    let containers = context.facts.workload(context.server())?.containers();
+    let probes =
+        containers.filter(|container| container.json["readinessProbe"].is_object()).count();
+    let place = if probes > 1 { None } else { context.field("readinessProbe") };
+
+    let why = "the server answers, but a readiness probe of its pod fails";
+    Some(context.explain(why).at(place).quote(warning.message.as_str()))
 }
 
-/// A Compose service that works, and was unhealthy before and after the event.
+/// Reports a Compose service that works, but was unhealthy both before and after the event.
 fn unhealthy_service(facts: &Facts<'_>, observation: &Observation) -> Option<Explanation> {
     let member = observation.before.view.members.iter().find(|member| member.is_unhealthy)?;
-    let last = observation.after.as_ref().unwrap_or(&observation.before);
-    last.view
-        .members
-        .iter()
-        .find(|later| later.is_unhealthy && later.workload == member.workload)?;
+    let at_end = &observation.after.as_ref().unwrap_or(&observation.before).view;
+    let is_still_unhealthy =
+        at_end.members.iter().any(|later| later.is_unhealthy && later.workload == member.workload);
+    if !is_still_unhealthy {
+        return None;
+    }
+
     let server = facts.server_of(member);
-    Some(
-        Explanation::new(server, "the server answers, but its healthcheck fails")
-            .at(facts.field(server, "readinessProbe")),
-    )
+    let why = "the server answers, but its healthcheck fails";
+    Some(Explanation::new(server, why).at(facts.field(server, "readinessProbe")))
 }

@@ -1,4 +1,4 @@
-//! A Service sends clients to a Redis that is loading.
+//! Rule: a Service sends clients to a Redis that is still loading its data.
 
 use crate::{
     manifest::Edit,
@@ -26,58 +26,75 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Up to this `maxmemory`, the finding is only a hint.
+const LARGE_DATA_BYTES: u64 = 1 << 30;
+
+/// Explains why clients got `LOADING` through a Service.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let why = match context.limit(Limit::Readiness)?.probe("readiness").map(|probe| probe.passes) {
-        None => "it has no readiness probe",
-        Some(Some(false)) => {
-            let why = format!(
-                "{} sends clients to a Redis that is not ready and still loads its data",
-                context.observation.route
-            );
-            return Some(
-                context
-                    .explain(why)
-                    .fix("Give clients a Service without `publishNotReadyAddresses`."),
-            );
-        }
-        Some(_) => "its readiness probe passes",
-    };
-    let why = format!(
-        "{} sends clients to a Redis that still loads its data: {why}",
-        context.observation.route
-    );
+    let probe = context.limit(Limit::Readiness)?.probe("readiness");
+    let route = &context.observation.route;
+
+    if probe.is_some_and(|probe| probe.passes == Some(false)) {
+        let why =
+            format!("{route} sends clients to a Redis that is not ready and still loads its data");
+        let fix = "Give clients a Service without `publishNotReadyAddresses`.";
+        return Some(context.explain(why).fix(fix));
+    }
+
+    let reason =
+        if probe.is_some() { "its readiness probe passes" } else { "it has no readiness probe" };
+    let why = format!("{route} sends clients to a Redis that still loads its data: {reason}");
     Some(context.explain(why).at(context.field("readinessProbe")).fix(advice(context.facts)))
 }
 
-/// Most probes are like that, and most data sets load at once.
+/// Warns if a persistent Redis would count as ready while it loads.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_large = facts.redis.maxmemory().flatten().is_some_and(|bytes| bytes > 1 << 30);
-    unguarded(facts).map(|explanation| explanation.hint_if(!is_large))
+    if !facts.is_persistent() {
+        return None;
+    }
+
+    let explanation = if facts.is_compose(&facts.redis.server) {
+        check_healthcheck(facts)?
+    } else {
+        check_probes(facts)?
+    };
+
+    // Most probes have this flaw, and most data sets load at once.
+    let is_large = facts.redis.maxmemory().flatten().is_some_and(|bytes| bytes > LARGE_DATA_BYTES);
+    Some(explanation.hint_if(!is_large))
 }
 
-fn unguarded(facts: &Facts<'_>) -> Option<Explanation> {
-    if facts.is_compose(&facts.redis.server) {
-        let is_exposed = facts.is_persistent()
-            && facts.object()?.is_awaited()
-            && facts.needs_pong("readinessProbe") == Some(false);
-        let why = "a service that waits for Redis would start while Redis still loads its data: \
-                   the healthcheck passes on any answer";
-        return is_exposed.then(|| {
-            facts.warn_at("readinessProbe", why).fix(
-                "Let the healthcheck pass only on `PONG`: append `| grep -q PONG` to its command.",
-            )
-        });
+/// Warns if another Compose service waits for a healthcheck that passes on any answer.
+fn check_healthcheck(facts: &Facts<'_>) -> Option<Explanation> {
+    if !facts.object()?.is_awaited() || facts.needs_pong("readinessProbe") != Some(false) {
+        return None;
     }
-    let is_exposed = facts.is_persistent()
-        && facts.redis.server.services.iter().any(|service| !service.headless);
-    let is_guarded = |probe| facts.value(probe).is_some() && facts.needs_pong(probe) != Some(false);
+
+    let why = "a service that waits for Redis would start while Redis still loads its data: the \
+               healthcheck passes on any answer";
+    let fix = "Let the healthcheck pass only on `PONG`: append `| grep -q PONG` to its command.";
+    Some(facts.warn_at("readinessProbe", why).fix(fix))
+}
+
+/// Warns if Redis is behind a Service and no probe waits for `PONG`.
+fn check_probes(facts: &Facts<'_>) -> Option<Explanation> {
+    if facts.redis.server.services.iter().all(|service| service.headless) {
+        return None;
+    }
+    if may_wait_for_pong(facts, "readinessProbe") || may_wait_for_pong(facts, "startupProbe") {
+        return None;
+    }
+
     let why = "a Service would send clients to a Redis that still loads its data: no readiness \
                probe waits for PONG";
-    (is_exposed && !is_guarded("readinessProbe") && !is_guarded("startupProbe"))
-        .then(|| facts.warn_at("readinessProbe", why).fix(advice(facts)))
+    Some(facts.warn_at("readinessProbe", why).fix(advice(facts)))
 }
 
-/// A probe that does not log in gets `NOAUTH` and never `PONG`.
+fn may_wait_for_pong(facts: &Facts<'_>, probe: &str) -> bool {
+    facts.value(probe).is_some() && facts.needs_pong(probe) != Some(false)
+}
+
+/// Returns the advice, with a probe command that fits the port, TLS and password of this Redis.
 fn advice(facts: &Facts<'_>) -> String {
     let server = &facts.redis.server;
     let address = match (server.port, &server.tls) {
@@ -85,26 +102,33 @@ fn advice(facts: &Facts<'_>) -> String {
         (6379, _) => String::new(),
         (port, _) => format!(" -p {port}"),
     };
+
+    // A probe that does not log in gets `NOAUTH` and never `PONG`.
     let login = if facts.redis.password.is_some() {
         " Give the container the password as `REDISCLI_AUTH`."
     } else {
         ""
     };
+
     format!(
         "Let the readiness probe pass only on `PONG`: `redis-cli{address} ping | grep -q \
          PONG`.{login}"
     )
 }
 
-/// Only where the probe needs no login.
+/// Makes the readiness probe wait for `PONG`, if it needs neither a login nor TLS.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let server = Some(&facts.redis.server)
-        .filter(|server| server.port != 0 && !facts.has_login() && !facts.is_compose(server))?;
+    let server = &facts.redis.server;
+    if server.port == 0 || facts.has_login() || facts.is_compose(server) {
+        return None;
+    }
+
+    let has_other_kind_of_probe =
+        facts.value("readinessProbe").is_some_and(|probe| probe["exec"].is_null());
+    if has_other_kind_of_probe {
+        return None;
+    }
+
     let command = json!(["sh", "-c", format!("redis-cli -p {} ping | grep -q PONG", server.port)]);
-    let has_other_kind = facts.value("readinessProbe").is_some_and(|probe| probe["exec"].is_null());
-    Some(vec![
-        facts
-            .set_in_container("readinessProbe/exec/command", command)
-            .filter(|_| !has_other_kind)?,
-    ])
+    Some(vec![facts.set_in_container("readinessProbe/exec/command", command)?])
 }

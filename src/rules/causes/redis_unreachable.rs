@@ -1,7 +1,7 @@
-//! No Service leads to Redis.
+//! Rule: no Service leads to Redis, so other pods cannot reach it.
 
 use crate::{
-    manifest::{LooseEnd, Source, applications::FaultKind, leads_to},
+    manifest::{LooseEnd, Object, Source, applications::FaultKind, leads_to},
     rules::{Category, Facts, Rule, explanation::Explanation},
 };
 
@@ -18,38 +18,46 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
-    let LooseEnd::NoService { meant, is_needed } = end else { return None };
-    let mut faults =
-        facts.usage.connections.iter().filter_map(|connection| connection.fault.as_ref());
-    // The finding of a client says more. Sentinels tell their clients the pod's own address.
-    if faults.any(|fault| matches!(fault.kind, FaultKind::Host | FaultKind::Port))
-        || facts.is_watched()
-    {
+    let LooseEnd::NoService { meant: intended_service, is_needed } = end else { return None };
+
+    // The finding about a client's wrong address says more. Sentinels give their clients the pod's
+    // own address, which needs no Service.
+    if has_client_with_wrong_address(facts) || facts.is_watched() {
         return None;
     }
-    let port = facts.redis.server.entrance().0;
-    let explanation = match meant {
-        // That is an error of its own.
-        Some(service)
-            if !service.refusals().is_empty()
-                && leads_to(service, &facts.workload(&facts.redis.server)?) =>
-        {
-            return None;
+
+    let explanation = match intended_service {
+        Some(service) => explain_wrong_service(facts, service)?,
+        None => {
+            // A bare Pod is usually an experiment.
+            let is_hint = !is_needed || facts.object()?.kind() == "Pod";
+            facts.warn("nothing can reach Redis: no Service selects its pod").hint_if(is_hint)
         }
-        Some(service) => facts
-            .warn(format!(
-                "nothing can reach Redis: Service {} does not lead to port {port} of its pod",
-                service.name()
-            ))
-            .at(service.place_of("/spec/selector"))
-            .fix(
-                "Give the Service the pod's labels as `selector`, and the port of Redis as \
-                 `targetPort`.",
-            ),
-        // A Pod by itself is usually an experiment.
-        None => facts
-            .warn("nothing can reach Redis: no Service selects its pod")
-            .hint_if(!is_needed || facts.object()?.kind() == "Pod"),
     };
     Some(explanation.rests_on(Source::inferred("no other manifests have a Service for it")))
+}
+
+fn has_client_with_wrong_address(facts: &Facts<'_>) -> bool {
+    let connections = facts.usage.connections.iter();
+    connections
+        .filter_map(|connection| connection.fault.as_ref())
+        .any(|fault| matches!(fault.kind, FaultKind::Host | FaultKind::Port))
+}
+
+/// Blames a Service that is meant for Redis, but has the wrong selector or port.
+fn explain_wrong_service(facts: &Facts<'_>, service: &Object) -> Option<Explanation> {
+    // An invalid Service is reported as an error of its own.
+    let server = &facts.redis.server;
+    if !service.refusals().is_empty() && leads_to(service, &facts.workload(server)?) {
+        return None;
+    }
+
+    let (port, _) = server.entrance();
+    let why = format!(
+        "nothing can reach Redis: Service {} does not lead to port {port} of its pod",
+        service.name()
+    );
+    let fix =
+        "Give the Service the pod's labels as `selector`, and the port of Redis as `targetPort`.";
+    Some(facts.warn(why).at(service.place_of("/spec/selector")).fix(fix))
 }

@@ -1,4 +1,4 @@
-//! A pod refers to an object or a key that the manifests lack.
+//! Rule: a pod refers to an object or a key that is not in the manifests.
 
 use crate::{
     manifest::{LooseEnd, Source},
@@ -22,18 +22,17 @@ pub(in crate::rules) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Names the missing object or key, and suggests a similar name if the manifests have one.
 fn explain_end(facts: &Facts<'_>, end: &LooseEnd<'_>) -> Option<Explanation> {
     let LooseEnd::Missing { reference, similar } = end else { return None };
+
     let key = reference.entry.as_ref().map(|key| format!("the key {key} of ")).unwrap_or_default();
-    let similar = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
+    let suggestion = similar.map(|name| format!("; did you mean {name}?")).unwrap_or_default();
     let why = format!(
-        "the pod needs {key}{} {}, which no file has{similar}",
+        "the pod needs {key}{} {}, which no file has{suggestion}",
         reference.to.kind, reference.to.name
     );
-    Some(
-        facts
-            .warn(why)
-            .at(reference.place.clone())
-            .fails(Source::inferred("nothing else creates it")),
-    )
+
+    let source = Source::inferred("nothing else creates it");
+    Some(facts.warn(why).at(reference.place.clone()).fails(source))
 }

@@ -1,4 +1,4 @@
-//! A replica does not reach its master.
+//! Rule: a replica cannot connect to its master.
 
 use crate::{
     rules::{Rule, context::Context, explanation::Explanation},
@@ -19,33 +19,58 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// How many of a replica's latest errors are searched for a refused login.
+const RECENT_ERRORS: usize = 5;
+
+/// Explains a replica whose link is down, with a stale address or an error from its log.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.problem_of(&[ProblemKind::ReplicaNotSynced])?;
-    let host = context.member()?.redis().filter(|redis| !redis.link_up)?.follows.as_ref()?;
-    let is_at = |view: &View| view.members.iter().any(|member| member.ip == *host);
-    let stale = !is_at(context.view())
-        && (is_at(&context.observation.before.view) || context.later_views().any(is_at));
-    let line = last_error(context);
-    let explanation = if stale {
-        context
-            .explain(format!("a replica still follows {host}, the address of a pod that is gone"))
-    } else {
-        line?;
+    if !context.is(&[ProblemKind::ReplicaNotSynced]) {
+        return None;
+    }
+
+    let replica = context.member()?.redis()?;
+    if replica.link_up {
+        return None;
+    }
+
+    let host = replica.follows.as_ref()?;
+    let error_line = last_error(context);
+    let explanation = if is_address_of_removed_pod(context, host) {
+        let why = format!("a replica still follows {host}, the address of a pod that is gone");
+        context.explain(why)
+    } else if error_line.is_some() {
         context.explain(format!("a replica cannot connect to its master {host}")).fix(
             "Check that this name resolves to the master, and that its port, `bind`, TLS and \
              network policies admit the replica. A pod that is not ready has a name only with \
              `publishNotReadyAddresses: true` in its Service.",
         )
+    } else {
+        return None;
     };
-    Some(explanation.at(context.replicaof()).quote(line))
+    Some(explanation.at(context.replicaof()).quote(error_line))
 }
 
-/// The replica's last error since it was last in sync. A refused login counts among the last few:
-/// its fast retries cause other errors.
+/// Whether a pod had this IP address during the run, and none had it when the symptom was seen.
+pub(super) fn is_address_of_removed_pod(context: &Context<'_>, host: &str) -> bool {
+    let has_address = |view: &View| view.members.iter().any(|member| member.ip == host);
+    if has_address(context.view()) {
+        return false;
+    }
+    has_address(&context.observation.before.view) || context.later_views().any(has_address)
+}
+
+/// Returns the last error that the replica logged since it was last in sync.
+///
+/// A refused login among the last few errors is preferred, because the replica's fast retries then
+/// cause other errors.
 pub(in crate::rules) fn last_error<'a>(context: &Context<'a>) -> Option<&'a str> {
-    let lines = context.logs().next_back()?.lines.iter().rev().map(String::as_str);
-    let since = lines.take_while(|line| !Logged::InSync.is_in(line));
-    let errors = since
-        .filter(|line| Logged::LoginRefused.is_in(line) || Logged::MasterUnreachable.is_in(line));
-    errors.take(5).min_by_key(|line| !Logged::LoginRefused.is_in(line))
+    let log = context.logs().next_back()?;
+    let newest_first = log.lines.iter().rev().map(String::as_str);
+    let recent_errors = newest_first
+        .take_while(|line| !Logged::InSync.is_in(line))
+        .filter(|line| Logged::LoginRefused.is_in(line) || Logged::MasterUnreachable.is_in(line))
+        .take(RECENT_ERRORS);
+
+    // `false` sorts first, and of equal lines the newest wins.
+    recent_errors.min_by_key(|line| !Logged::LoginRefused.is_in(line))
 }

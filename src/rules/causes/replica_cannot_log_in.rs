@@ -1,4 +1,4 @@
-//! The master refuses the password of a replica.
+//! Rule: a replica cannot log in to its master, because `masterauth` is missing or wrong.
 
 use crate::{
     manifest::{
@@ -18,7 +18,7 @@ pub(super) const RULE: Rule = Rule {
                   becomes a replica after a failover.",
     fix: "Set `masterauth` to the master's password on every Redis.",
     confirm,
-    check: |facts| check(facts).or_else(|| of_first_master(facts)),
+    check,
     example: Some([
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: requirepass example",
         "sentinel.conf: sentinel monitor m 10.0.0.1 6379 2\nredis.conf: |\n  requirepass \
@@ -28,14 +28,23 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-const LOGIN: [&str; 2] = ["masterauth", "primaryauth"];
-const TESTS: [&str; 4] = ["[", "[[", "grep", "test"];
+/// The names of the setting with which a replica logs in.
+const LOGIN_SETTINGS: [&str; 2] = ["masterauth", "primaryauth"];
+/// Programs with which a shell script tests a condition.
+const TEST_PROGRAMS: [&str; 4] = ["[", "[[", "grep", "test"];
 
+/// Explains a replica that is not in sync and has logged a refused login.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.problem_of(&[ProblemKind::ReplicaNotSynced])?;
-    let line = super::replica_cannot_connect::last_error(context)
-        .filter(|line| Logged::LoginRefused.is_in(line))?;
-    let explanation = if Logged::PasswordRefused.is_in(line) {
+    if !context.is(&[ProblemKind::ReplicaNotSynced]) {
+        return None;
+    }
+
+    let error_line = super::replica_cannot_connect::last_error(context)?;
+    if !Logged::LoginRefused.is_in(error_line) {
+        return None;
+    }
+
+    let explanation = if Logged::PasswordRefused.is_in(error_line) {
         context
             .explain("a replica cannot log in: its master rejects its masterauth")
             .fix("Take `masterauth` from the same source as the master's password.")
@@ -43,36 +52,38 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
         context
             .explain("a replica cannot log in: its master has a password and it has no masterauth")
     };
-    Some(
-        explanation
-            .at(context
-                .setting("masterauth")
-                .or_else(|| context.setting("requirepass"))
-                .or_else(|| context.replicaof()))
-            .quote(line),
-    )
+    let place = context
+        .setting("masterauth")
+        .or_else(|| context.setting("requirepass"))
+        .or_else(|| context.replicaof());
+    Some(explanation.at(place).quote(error_line))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let follows = facts.redis.replicates || facts.is_watched();
-    let lacks_login =
-        follows && facts.redis.password.is_some() && facts.known("masterauth", "")?.is_empty();
-    let may_be_set = || facts.may_set(&facts.redis.server, &LOGIN);
-    let source =
-        Source::inferred("the master has a password too, and nothing sets masterauth later");
-    (lacks_login && !may_be_set()).then(|| {
-        facts
-            .warn_of(
-                "requirepass",
-                "a replica could not log in to its master: there is a password and no masterauth",
-            )
-            .fails(source)
-    })
+    check_replicas(facts).or_else(|| check_first_master(facts))
 }
 
-/// Every pod has a password, and only the branches of a script that make it a replica set
-/// `masterauth`.
-fn of_first_master(facts: &Facts<'_>) -> Option<Explanation> {
+/// Warns if a Redis that may be a replica has a password, but no `masterauth` anywhere.
+fn check_replicas(facts: &Facts<'_>) -> Option<Explanation> {
+    let may_be_replica = facts.redis.replicates || facts.is_watched();
+    if !may_be_replica || facts.redis.password.is_none() {
+        return None;
+    }
+
+    let has_masterauth = !facts.known("masterauth", "")?.is_empty();
+    if has_masterauth || facts.may_set(&facts.redis.server, &LOGIN_SETTINGS) {
+        return None;
+    }
+
+    let why = "a replica could not log in to its master: there is a password and no masterauth";
+    let source =
+        Source::inferred("the master has a password too, and nothing sets masterauth later");
+    Some(facts.warn_of("requirepass", why).fails(source))
+}
+
+/// Warns if a start script sets `masterauth` only for pods that start as replicas. The first master
+/// then lacks it when a failover makes it a replica.
+fn check_first_master(facts: &Facts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
     let has_both_roles =
         facts.pods() > 1 && facts.may_run(server, super::service_selects_replicas::reads_pod_name);
@@ -80,34 +91,44 @@ fn of_first_master(facts: &Facts<'_>) -> Option<Explanation> {
         return None;
     }
 
+    // Exactly one script must set `masterauth`, by a command and not in a mounted file.
     let scripts = facts.scripts(server);
-    let mut setting = scripts
-        .iter()
-        .filter(|script| LOGIN.iter().any(|name| !script.lines_with(name).is_empty()));
-    let script = setting.next()?;
-    if setting.next().is_some() || LOGIN.iter().any(|name| script.has_file_with(name)) {
+    let mut login_scripts = scripts.iter().filter(|script| mentions_login(script));
+    let script = login_scripts.next()?;
+    let is_in_file = LOGIN_SETTINGS.iter().any(|name| script.has_file_with(name));
+    if login_scripts.next().is_some() || is_in_file || !sets_login_only_for_replicas(script) {
         return None;
     }
 
-    let with_login = branches_with(script, &LOGIN);
-    let is_only_for_replicas = !with_login.contains(&None)
-        && with_login.is_subset(&branches_with(script, &["replicaof", "slaveof"]));
-    let master_has_password = script.has_file_with("requirepass")
-        || !branches_with(script, &["requirepass"]).is_subset(&with_login);
-    // Such a branch may choose the role again, by `&&` or `||`.
-    let has_condition = script
-        .at_start()
-        .any(|command| with_login.contains(&command.branch) && TESTS.contains(&command.program()));
-    if !is_only_for_replicas || !master_has_password || has_condition {
-        return None;
-    }
-
-    let line = commands_with(script, &LOGIN).next()?.place.clone();
+    let place = commands_with(script, &LOGIN_SETTINGS).next()?.place.clone();
     let why = "the first master could not log in to its successor after a failover: only a pod \
                that starts as a replica gets masterauth";
-    Some(facts.warn(why).at(line).rests_on(Source::inferred("nothing sets masterauth later")))
+    Some(facts.warn(why).at(place).rests_on(Source::inferred("nothing sets masterauth later")))
 }
 
+fn mentions_login(script: &Script) -> bool {
+    LOGIN_SETTINGS.iter().any(|name| !script.lines_with(name).is_empty())
+}
+
+/// Whether the master gets a password too, but only the branches with `replicaof` set `masterauth`.
+fn sets_login_only_for_replicas(script: &Script) -> bool {
+    let login_branches = branches_with(script, &LOGIN_SETTINGS);
+    let replica_branches = branches_with(script, &["replicaof", "slaveof"]);
+    let is_only_for_replicas =
+        !login_branches.contains(&None) && login_branches.is_subset(&replica_branches);
+
+    let master_has_password = script.has_file_with("requirepass")
+        || !branches_with(script, &["requirepass"]).is_subset(&login_branches);
+
+    // A branch with a test may choose the role again, by `&&` or `||`.
+    let has_nested_test = script.at_start().any(|command| {
+        login_branches.contains(&command.branch) && TEST_PROGRAMS.contains(&command.program())
+    });
+
+    is_only_for_replicas && master_has_password && !has_nested_test
+}
+
+/// Returns the start commands that mention one of these settings.
 fn commands_with<'s>(
     script: &'s Script,
     settings: &'s [&str],
@@ -115,46 +136,53 @@ fn commands_with<'s>(
     script.at_start().filter(|command| settings.iter().any(|name| command.is_given(name)))
 }
 
+/// Returns the `if` and `case` branches that mention one of these settings. `None` stands for the
+/// commands outside any branch.
 fn branches_with(script: &Script, settings: &[&str]) -> BTreeSet<Option<usize>> {
     commands_with(script, settings).map(|command| command.branch).collect()
+}
+
+/// Adds `masterauth` in the same way as `requirepass` is set: in a config file, by a script, or as
+/// an argument.
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let server = &facts.redis.server;
+    let lines = facts.lines(server);
+
+    // Prefer the line in force, because another mounted script may start a Redis of its own.
+    let place_in_force = Facts::setting(server, "requirepass");
+    let (password_line, password_place) = lines
+        .iter()
+        .filter(|(line, _)| line.contains("requirepass "))
+        .min_by_key(|(_, place)| !is_same_line(place_in_force.as_ref(), place))?;
+
+    // The password is copied as it is written, which may be a variable.
+    let (_, arguments) = password_line.split_once("requirepass ")?;
+    let password = arguments.split_whitespace().next()?;
+
+    if password_line.starts_with("requirepass ") {
+        let new_line = format!("masterauth {password}");
+        return Some(vec![Edit::Insert { place: password_place.clone(), lines: vec![new_line] }]);
+    }
+    if !appends_setting(password_line) {
+        return facts.add_arguments(server, &["--masterauth", password]);
+    }
+
+    // Each branch of the script may have such a line.
+    let mut edits = Vec::new();
+    for (line, place) in &lines {
+        if line == password_line && place.file == password_place.file {
+            let new_line = line.replacen("requirepass ", "masterauth ", 1);
+            edits.push(Edit::Insert { place: place.clone(), lines: vec![new_line] });
+        }
+    }
+    Some(edits)
+}
+
+fn is_same_line(first: Option<&Place>, second: &Place) -> bool {
+    first.is_some_and(|first| first.file == second.file && first.line == second.line)
 }
 
 /// Whether a line of a script does nothing but add one setting to a file.
 fn appends_setting(line: &str) -> bool {
     line.starts_with("echo ") && line.contains(">>") && !line.contains([';', '&', '|', '\\'])
-}
-
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let server = &facts.redis.server;
-    // The password as it is written, which may be a variable.
-    let lines = facts.lines(server);
-    // Another mounted script may start a Redis of its own.
-    let in_force = Facts::setting(server, "requirepass");
-    let is_in_force = |place: &Place| {
-        in_force.as_ref().is_some_and(|own| own.file == place.file && own.line == place.line)
-    };
-    let (line, place) = lines
-        .iter()
-        .filter(|(line, _)| line.contains("requirepass "))
-        .min_by_key(|(_, place)| !is_in_force(place))?;
-    let written = line.split_once("requirepass ")?.1.split_whitespace().next()?;
-    if line.starts_with("requirepass ") {
-        Some(vec![Edit::Insert {
-            place: place.clone(),
-            lines: vec![format!("masterauth {written}")],
-        }])
-    } else if appends_setting(line) {
-        // Each branch of the script may have such a line.
-        let alike = lines.iter().filter(|(other, at)| other == line && at.file == place.file);
-        Some(
-            alike
-                .map(|(_, at)| Edit::Insert {
-                    place: at.clone(),
-                    lines: vec![line.replacen("requirepass ", "masterauth ", 1)],
-                })
-                .collect(),
-        )
-    } else {
-        facts.add_arguments(server, &["--masterauth", written])
-    }
 }

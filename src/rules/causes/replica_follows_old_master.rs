@@ -1,8 +1,8 @@
-//! A replica follows the first master, which has become a replica itself.
+//! Rule: a replica still follows the old master, which a failover has made a replica itself.
 
 use crate::{
     rules::{Rule, context::Context, explanation::Explanation, start_script},
-    survival::view::ProblemKind,
+    survival::{observation::Observation, view::ProblemKind},
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -17,28 +17,35 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains Sentinels that miss a replica, if that replica follows a former master.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.problem_of(&[ProblemKind::SentinelWithoutPeers])?;
+    if !context.is(&[ProblemKind::SentinelWithoutPeers]) {
+        return None;
+    }
+
     let view = context.view();
-    let (before, faults) = (&context.observation.before.view, &context.observation.faults);
-    let was_master = |pod: &str| {
-        before.masters().any(|(master, _)| master.pod == pod)
-            || faults.iter().any(|fault| fault.master == pod)
-    };
-    let (member, old) = view.replicas().find_map(|(member, redis)| {
-        let (old, _) = view
-            .replicas()
-            .find(|(other, _)| redis.follows.as_ref().is_some_and(|host| other.is_at(host)))?;
-        was_master(&old.pod).then_some((member, old))
-    })?;
-    let server = context.facts.server_of(member);
-    let why = format!(
-        "{} follows {}, which is a replica itself, so the Sentinels do not know it",
-        member.pod, old.pod
-    );
-    Some(
-        Explanation::new(server, why)
-            .at(context.facts.mention(server, &["replicaof", "slaveof"]))
-            .roles(view),
-    )
+    for (replica, redis) in view.replicas() {
+        let Some(host) = &redis.follows else { continue };
+        let Some((followed, _)) = view.replicas().find(|(other, _)| other.is_at(host)) else {
+            continue;
+        };
+        if !was_master(context.observation, &followed.pod) {
+            continue;
+        }
+
+        let server = context.facts.server_of(replica);
+        let why = format!(
+            "{} follows {}, which is a replica itself, so the Sentinels do not know it",
+            replica.pod, followed.pod
+        );
+        let place = context.facts.mention(server, &["replicaof", "slaveof"]);
+        return Some(Explanation::new(server, why).at(place).roles(view));
+    }
+    None
+}
+
+/// Whether the pod was a master before the event, or when one of the faults began.
+fn was_master(observation: &Observation, pod: &str) -> bool {
+    observation.before.view.masters().any(|(master, _)| master.pod == pod)
+        || observation.faults.iter().any(|fault| fault.master == pod)
 }

@@ -1,4 +1,4 @@
-//! Nothing keeps the pods of a replicated Redis apart.
+//! Rule: the scheduler may put all pods of a replicated Redis on one node.
 
 use crate::{
     manifest::selector,
@@ -24,7 +24,10 @@ pub(super) const RULE: Rule = Rule {
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let workload = facts.workload(&facts.redis.server)?;
     let is_spread = workload.object.at(workload.template).is_some_and(selector::is_spread);
+    if !facts.is_replicated() || is_spread || facts.is_cluster_without_replicas() {
+        return None;
+    }
+
     let why = "the loss of one node may take the master and its replicas: nothing spreads the pods";
-    (facts.is_replicated() && !is_spread && !facts.is_cluster_without_replicas())
-        .then(|| facts.warn_at("affinity", why))
+    Some(facts.warn_at("affinity", why))
 }

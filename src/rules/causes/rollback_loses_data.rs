@@ -1,4 +1,4 @@
-//! A change keeps the data, and cannot be undone.
+//! Rule: an upgrade keeps the data, but rolling it back does not.
 
 use crate::{
     rules::{Rule, context::Context, explanation::Explanation},
@@ -15,20 +15,19 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a failed rollback, and points at the image if the upgrade changed it.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let [old, new] = &context
-        .observation
-        .upgrade
-        .as_ref()
-        .filter(|_| context.symptom.kind == SymptomKind::RollbackFails)?
-        .images;
-    let place = context.facts.field(context.new_server(), "image").filter(|_| old != new);
-    Some(
-        context
-            .explain(format!(
-                "the change cannot be rolled back: with the old manifests again, {}",
-                context.symptom.text
-            ))
-            .at(place),
-    )
+    if context.symptom.kind != SymptomKind::RollbackFails {
+        return None;
+    }
+
+    let [old_image, new_image] = &context.observation.upgrade.as_ref()?.images;
+    let explanation = context.explain(format!(
+        "the change cannot be rolled back: with the old manifests again, {}",
+        context.symptom.text
+    ));
+    if old_image == new_image {
+        return Some(explanation);
+    }
+    Some(explanation.at(context.facts.field(context.new_server(), "image")))
 }

@@ -1,4 +1,4 @@
-//! A rollout does not finish.
+//! Rule: a rollout does not finish.
 
 use crate::{
     rules::{Rule, context::Context, explanation::Explanation},
@@ -16,11 +16,12 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a stuck rollout with the reason that the run recorded.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let reason = context
-        .observation
-        .stuck_rollout
-        .as_ref()
-        .filter(|_| context.symptom.kind == SymptomKind::StuckRollout)?;
+    if context.symptom.kind != SymptomKind::StuckRollout {
+        return None;
+    }
+
+    let reason = context.observation.stuck_rollout.as_ref()?;
     Some(context.explain(reason).at(context.field("readinessProbe")))
 }

@@ -1,4 +1,4 @@
-//! The old pod holds the volume that the new one needs.
+//! Rule: a rolling update hangs because the old pod holds the volume that the new pod needs.
 
 use crate::{
     manifest::{Source, applications::Use, json::list, roles::Volume},
@@ -25,60 +25,65 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a stuck rollout of a Deployment with a `Multi-Attach` error.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let stuck = context.observation.stuck_rollout.as_ref().filter(|_| {
-        context.symptom.kind == SymptomKind::StuckRollout || context.is(&[ProblemKind::NotReady])
-    })?;
-    let message = context
-        .observation
-        .warnings
-        .iter()
-        .map(|warning| &warning.message)
-        .chain([stuck])
-        .find(|message| message.contains("Multi-Attach"))?;
+    let stuck_reason = context.observation.stuck_rollout.as_ref()?;
+    if context.symptom.kind != SymptomKind::StuckRollout && !context.is(&[ProblemKind::NotReady]) {
+        return None;
+    }
+
+    let event_messages = context.observation.warnings.iter().map(|warning| &warning.message);
+    let message =
+        event_messages.chain([stuck_reason]).find(|message| message.contains("Multi-Attach"))?;
+
     let object = context.facts.workload(context.server())?.object;
-    (object.kind() == "Deployment" && object.str_at("/spec/strategy/type") != Some("Recreate"))
-        .then(|| {
-            context
-                .explain("the new pod cannot have the volume before the old one has ended")
-                .about(object, "/spec/strategy")
-                .quote(message.as_str())
-        })
+    if object.kind() != "Deployment" || object.str_at("/spec/strategy/type") == Some("Recreate") {
+        return None;
+    }
+
+    let why = "the new pod cannot have the volume before the old one has ended";
+    Some(context.explain(why).about(object, "/spec/strategy").quote(message.as_str()))
 }
 
-/// Where the data matters, `pods-overlap` reports the same rollout.
+/// Warns if a rollout needs the claim in two pods at once, and the claim is not `ReadWriteMany`.
 pub(super) fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let Volume::Claim { name, object: Some(claim) } = &facts.redis.data.volume else { return None };
-    let (object, modes) = (facts.object()?, list(&facts.set.get(claim)?.json, "/spec/accessModes"));
-    let stops_old_pod = object
+    let object = facts.object()?;
+    let access_modes = list(&facts.set.get(claim)?.json, "/spec/accessModes");
+
+    let can_share_claim = access_modes.iter().any(|mode| *mode == "ReadWriteMany");
+    let may_stop_old_pod = object
         .at("/spec/strategy/rollingUpdate/maxUnavailable")
-        .is_some_and(|most| most.as_u64() > Some(0) || *most == "100%");
-    let waits = starts_new_pod_first(facts)
-        && !stops_old_pod
-        && modes.iter().all(|mode| *mode != "ReadWriteMany");
-    let is_data_spare =
-        facts.usage.kind() == Some(Use::Cache) || facts.persistence() == Some((false, false));
-    (waits && is_data_spare).then(|| {
-        let why = format!(
-            "a rollout may hang: the new pod waits for claim {name}, which the old one holds \
-             until the new one is ready"
-        );
-        facts
-            .warn(why)
-            .at(object.place_of("/spec/strategy"))
-            .rests_on(Source::inferred("the new pod may get another node"))
-    })
+        .is_some_and(|limit| limit.as_u64() > Some(0) || *limit == "100%");
+    if !starts_new_pod_first(facts) || may_stop_old_pod || can_share_claim {
+        return None;
+    }
+
+    // If the data matters, `pods-overlap` reports the same rollout.
+    let is_cache = facts.usage.kind() == Some(Use::Cache);
+    let persists_nothing =
+        facts.persistence().is_some_and(|(append_only, snapshots)| !append_only && !snapshots);
+    if !is_cache && !persists_nothing {
+        return None;
+    }
+
+    let why = format!(
+        "a rollout may hang: the new pod waits for claim {name}, which the old one holds until \
+         the new one is ready"
+    );
+    let source = Source::inferred("the new pod may get another node");
+    Some(facts.warn(why).at(object.place_of("/spec/strategy")).rests_on(source))
 }
 
-/// Whether it is a Deployment whose rollout has more pods than replicas.
+/// Whether Redis runs in a Deployment whose rollout starts a new pod before it stops an old one.
 pub(super) fn starts_new_pod_first(facts: &Facts<'_>) -> bool {
-    facts
-        .object()
-        .filter(|object| object.kind() == "Deployment" && !object.is_of_compose())
-        .is_some_and(|object| {
-            let has_no_surge = object
-                .at("/spec/strategy/rollingUpdate/maxSurge")
-                .is_some_and(|surge| *surge == 0 || *surge == "0%");
-            object.str_at("/spec/strategy/type") != Some("Recreate") && !has_no_surge
-        })
+    let Some(object) = facts.object() else { return false };
+    if object.kind() != "Deployment" || object.is_of_compose() {
+        return false;
+    }
+
+    let has_no_surge = object
+        .at("/spec/strategy/rollingUpdate/maxSurge")
+        .is_some_and(|surge| *surge == 0 || *surge == "0%");
+    object.str_at("/spec/strategy/type") != Some("Recreate") && !has_no_surge
 }

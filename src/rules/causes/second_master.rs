@@ -1,4 +1,4 @@
-//! More than one Redis of a replicated set stays master.
+//! Rule: a replicated Redis ends up with more than one master, which splits the data.
 
 use crate::{
     manifest::roles::Command,
@@ -6,7 +6,7 @@ use crate::{
     survival::{
         Event,
         result::SymptomKind,
-        view::{ProblemKind, Topology},
+        view::{Member, ProblemKind, Topology, View},
     },
 };
 
@@ -29,83 +29,87 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// The commands that ask a Sentinel for the master.
+const SENTINEL_QUERIES: &[&str] = &[
+    "get-master-addr-by-name",
+    "get-primary-addr-by-name",
+    "sentinel master",
+    "sentinel masters",
+    "sentinel primary",
+    "info sentinel",
+];
+
+/// Explains several masters, and blames the one that the fewest Sentinels report as master.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.problem_of(&[ProblemKind::SeveralMasters])?;
+    if !context.is(&[ProblemKind::SeveralMasters]) {
+        return None;
+    }
+
     let view = context.view();
     let pods: Vec<&str> = view.masters().map(|(member, _)| member.pod.as_str()).collect();
+    let pod_list = pods.join(", ");
+
+    // In a Redis Cluster several masters are normal, and no script chooses the roles.
     if view.topology() == Topology::Cluster {
-        // Several masters are normal here, and no script chooses the roles.
-        let why = format!(
-            "the masters {} claim some slots more than once, so the data is split",
-            pods.join(", ")
-        );
-        return Some(
-            context.explain(why).at(context.setting("cluster-enabled")).roles(view).fix(""),
-        );
+        let why =
+            format!("the masters {pod_list} claim some slots more than once, so the data is split");
+        let place = context.setting("cluster-enabled");
+        return Some(context.explain(why).at(place).roles(view).fix(""));
     }
-    let (extra, _) = view.masters().min_by_key(|(member, _)| {
-        view.monitors().filter(|(_, monitor)| monitor.names(member)).count()
-    })?;
+
+    let (extra_master, _) =
+        view.masters().min_by_key(|(master, _)| count_monitors(view, master))?;
     let count = if pods.len() == 2 { "two".to_owned() } else { pods.len().to_string() };
     let when = if matches!(context.symptom.kind, SymptomKind::Unhealthy(_)) {
         "run from the start"
     } else {
         "remain after the event"
     };
-    let server = context.facts.server_of(extra);
     let why = format!(
-        "{count} masters {when} ({}): {} follows no other Redis, so the data is split",
-        pods.join(", "),
-        extra.pod
+        "{count} masters {when} ({pod_list}): {} follows no other Redis, so the data is split",
+        extra_master.pod
     );
+
+    let server = context.facts.server_of(extra_master);
+    let place = context.facts.mention(server, &["replicaof", "slaveof"]);
     let fix = format!("{} The Redis that becomes a replica loses its data.", RULE.fix);
-    Some(
-        Explanation::new(server, why)
-            .fix(fix)
-            .at(context.facts.mention(server, &["replicaof", "slaveof"]))
-            .roles(view)
-            .endangers_data(),
-    )
+    Some(Explanation::new(server, why).fix(fix).at(place).roles(view).endangers_data())
 }
 
-/// A run may miss the fault, for example with only two pods.
+/// Counts the Sentinel monitors that report this Redis as their master.
+fn count_monitors(view: &View, master: &Member) -> usize {
+    view.monitors().filter(|(_, monitor)| monitor.names(master)).count()
+}
+
+/// Warns if the pods choose their roles without asking the Sentinels. A run may miss this mistake,
+/// for example with only two pods.
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
     let server = &facts.redis.server;
-    let is_fixed = facts.redis.replicates && facts.pods() > 1 && !facts.sentinels().is_empty();
+    let can_fail_over = facts.redis.replicates && facts.pods() > 1 && !facts.sentinels().is_empty();
+    // Only a command counts as asking: not the Sentinels' port in a config file, and not their own
+    // start script.
+    if !can_fail_over || facts.may_run(server, is_question) {
+        return Vec::new();
+    }
+
     let why = "the first master would start as master again after a failover: nothing asks the \
                Sentinels at the start";
-    Vec::from_iter((is_fixed && !asks_sentinels(facts)).then(|| {
-        facts
-            .warn(why)
-            .at(facts.mention(server, &["replicaof", "slaveof"]))
-            .of_event(Event::Failover)
-    }))
+    let place = facts.mention(server, &["replicaof", "slaveof"]);
+    vec![facts.warn(why).at(place).of_event(Event::Failover)]
 }
 
-/// Whether a command that runs at the start asks a Sentinel. Their port in a config file, or their
-/// own start script, does not count.
-fn asks_sentinels(facts: &Facts<'_>) -> bool {
-    facts.may_run(&facts.redis.server, is_question)
-}
-
+/// Whether the command queries a Sentinel. Merely waiting for its port does not count.
 pub(super) fn is_question(command: &Command) -> bool {
-    const QUESTIONS: &[&str] = &[
-        "get-master-addr-by-name",
-        "get-primary-addr-by-name",
-        "sentinel master",
-        "sentinel masters",
-        "sentinel primary",
-        "info sentinel",
-    ];
-    let has_address = command
+    let has_sentinel_address = command
         .words
         .iter()
         .chain(&command.output)
         .any(|word| word.ends_with(":26379") || word.ends_with("/26379"));
-    let has_port =
-        (command.is_redis_cli() || command.program() == "nc") && command.has_argument("26379");
+    let is_client = command.is_redis_cli() || command.program() == "nc";
+    let has_sentinel_port = is_client && command.has_argument("26379");
     let only_waits = command.has_argument("ping")
         || command.arguments().iter().any(|word| word.starts_with("-z"));
-    let connects = (has_address || has_port) && !only_waits;
-    connects || QUESTIONS.iter().any(|question| command.is_given(question))
+
+    let talks_to_sentinel = (has_sentinel_address || has_sentinel_port) && !only_waits;
+    talks_to_sentinel || SENTINEL_QUERIES.iter().any(|query| command.is_given(query))
 }

@@ -1,9 +1,9 @@
-//! A Sentinel lacks the password of the master or of its peers.
+//! Rule: a Sentinel lacks the password of the master, or of the other Sentinels.
 
 use crate::{
-    manifest::{Edit, Place, Source},
+    manifest::{Edit, Place, Source, roles::Server},
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
-    survival::view::ProblemKind,
+    survival::view::{Member, Monitor, ProblemKind},
     verdicts::finding::Finding,
 };
 
@@ -26,94 +26,138 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// A login of a Sentinel that seems to have failed.
+struct FailedLogin<'a> {
+    /// The `sentinel` option that holds the password for this login.
+    option: &'static str,
+    /// The server that the Sentinel logs in to.
+    peer: &'a Server,
+    /// How messages refer to that server.
+    peer_name: &'static str,
+}
+
+/// Explains a Sentinel that does not reach its master or its peers, if it lacks their password.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let problem = context
-        .problem_of(&[ProblemKind::SentinelWithoutMaster, ProblemKind::SentinelWithoutPeers])?;
-    context.monitors().find_map(|(member, monitor)| {
-        let (facts, server) = (context.facts, context.facts.server_of(member));
-        // A Sentinel learns the run id from INFO, which needs a login.
-        let (setting, peer, whom) = if monitor.run_id.is_empty() {
-            let mut masters =
-                context.view().masters().map(|(master, _)| (master, facts.server_of(master)));
-            let name = monitor.host.split('.').next()?;
-            let (_, peer) = masters.find(|(master, peer)| {
-                monitor.names(master)
-                    || peer.services.iter().any(|service| service.key.name == name)
-            })?;
-            ("auth-pass", peer, "the master")
-        } else if problem.kind == ProblemKind::SentinelWithoutPeers
-            && monitor.other_sentinels > 0
-            && monitor.reachable_sentinels.is_empty()
-        {
-            ("sentinel-pass", server, "the other Sentinels")
-        } else {
-            return None;
-        };
-        let required = peer
-            .config
-            .setting("requirepass")
-            .filter(|required| required.values.iter().any(|value| !value.is_empty()))?;
-        if facts.may_set(server, &["auth-user", "sentinel-user"]) {
-            return None;
+    if !context.is(&[ProblemKind::SentinelWithoutMaster, ProblemKind::SentinelWithoutPeers]) {
+        return None;
+    }
+
+    context.monitors().find_map(|(sentinel, monitor)| explain_monitor(context, sentinel, monitor))
+}
+
+/// Explains a failed login of one Sentinel, if its config has a wrong password or none.
+fn explain_monitor(
+    context: &Context<'_>,
+    sentinel: &Member,
+    monitor: &Monitor,
+) -> Option<Explanation> {
+    let facts = context.facts;
+    let server = facts.server_of(sentinel);
+    let FailedLogin { option, peer, peer_name } = failed_login(context, server, monitor)?;
+
+    let required = peer.config.setting("requirepass")?;
+    let needs_password = required.values.iter().any(|value| !value.is_empty());
+    if !needs_password || facts.may_set(server, &["auth-user", "sentinel-user"]) {
+        return None;
+    }
+
+    let (mistake, place) = match Facts::sentinel_setting(server, option) {
+        Some(given) => {
+            let both_are_known = !given.open && !required.open;
+            if !both_are_known || given.values.last() == required.values.last() {
+                return None;
+            }
+            ("has another password", given.place.clone())
         }
-        let (fault, place) = match Facts::sentinel_setting(server, setting) {
-            Some(given)
-                if !given.open
-                    && !required.open
-                    && given.values.last() != required.values.last() =>
-            {
-                ("has another password", given.place.clone())
-            }
-            None if setting == "auth-pass" && !facts.may_set(server, &[setting]) => {
-                ("is missing", facts.monitor_line(server)?)
-            }
-            _ => return None,
-        };
-        let why = format!("the Sentinels cannot log in to {whom}: `sentinel {setting}` {fault}");
-        Some(
-            Explanation::new(server, why)
-                .at(place)
-                .roles(context.view())
-                .fix(format!("Set `sentinel {setting}` to the password of {whom}.")),
-        )
-    })
-}
-
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    facts.redis.password.as_ref()?;
-    let has_login = |server| {
-        facts.may_set(server, &["auth-pass"])
-            || Facts::sentinel_setting(server, "auth-pass").is_some()
+        None if option == "auth-pass" && !facts.may_set(server, &[option]) => {
+            ("is missing", facts.monitor_line(server)?)
+        }
+        None => return None,
     };
-    let sentinel = facts
-        .sentinels()
-        .into_iter()
-        .find(|sentinel| !sentinel.monitors.is_empty() && !has_login(&sentinel.server))?;
-    let why = "the Sentinels could not log in to the master: `sentinel auth-pass` is missing";
-    Some(
-        Explanation::new(&sentinel.server, why)
-            .at(facts.monitor_line(&sentinel.server))
-            .fails(Source::inferred("nothing sets it later")),
-    )
+
+    let why = format!("the Sentinels cannot log in to {peer_name}: `sentinel {option}` {mistake}");
+    let fix = format!("Set `sentinel {option}` to the password of {peer_name}.");
+    Some(Explanation::new(server, why).at(place).roles(context.view()).fix(fix))
 }
 
-/// Only where both config files are written alike, so that the password, or what stands for it,
-/// means the same in each.
-fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (missing, sentinel) = (check(facts)?.place?, *facts.sentinels().first()?);
-    let lines = facts.lines(&facts.redis.server);
-    let written = lines.iter().find_map(|(line, place)| {
-        line.strip_prefix("requirepass ").filter(|_| place.file == missing.file)
+/// Infers from a Sentinel's report which of its logins failed, if any.
+fn failed_login<'a>(
+    context: &Context<'a>,
+    sentinel: &'a Server,
+    monitor: &Monitor,
+) -> Option<FailedLogin<'a>> {
+    // A Sentinel learns the master's run id from INFO, which needs a login.
+    if monitor.run_id.is_empty() {
+        let master = monitored_master(context, monitor)?;
+        return Some(FailedLogin { option: "auth-pass", peer: master, peer_name: "the master" });
+    }
+
+    let reaches_no_peer = monitor.other_sentinels > 0 && monitor.reachable_sentinels.is_empty();
+    if !context.is(&[ProblemKind::SentinelWithoutPeers]) || !reaches_no_peer {
+        return None;
+    }
+    Some(FailedLogin { option: "sentinel-pass", peer: sentinel, peer_name: "the other Sentinels" })
+}
+
+/// Returns the master that the monitor names, either directly or through a Service.
+fn monitored_master<'a>(context: &Context<'a>, monitor: &Monitor) -> Option<&'a Server> {
+    let service_name = monitor.host.split('.').next()?;
+    for (master, _) in context.view().masters() {
+        let server = context.facts.server_of(master);
+        let is_behind_service =
+            server.services.iter().any(|service| service.key.name == service_name);
+        if monitor.names(master) || is_behind_service {
+            return Some(server);
+        }
+    }
+    None
+}
+
+/// Warns if Redis has a password, and one of its Sentinels has no `auth-pass`.
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    // Without a password, Sentinels need no login.
+    facts.redis.password.as_ref()?;
+
+    let sentinel = facts.sentinels().into_iter().find(|sentinel| {
+        !sentinel.monitors.is_empty() && !may_have_auth_pass(facts, &sentinel.server)
     })?;
-    let (line, _) = facts
-        .lines(&sentinel.server)
-        .into_iter()
-        .find(|(line, _)| line.starts_with("sentinel monitor"))?;
-    let below = Place { line: missing.line + 1, ..missing };
-    let has_more = facts
-        .lines(&sentinel.server)
+
+    let why = "the Sentinels could not log in to the master: `sentinel auth-pass` is missing";
+    let explanation =
+        Explanation::new(&sentinel.server, why).at(facts.monitor_line(&sentinel.server));
+    Some(explanation.fails(Source::inferred("nothing sets it later")))
+}
+
+fn may_have_auth_pass(facts: &Facts<'_>, server: &Server) -> bool {
+    facts.may_set(server, &["auth-pass"]) || Facts::sentinel_setting(server, "auth-pass").is_some()
+}
+
+/// Adds `sentinel auth-pass` below the `sentinel monitor` line.
+fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let monitor_place = check(facts)?.place?;
+    let sentinel = *facts.sentinels().first()?;
+
+    // Both configs must be in one manifest file, so that the password, or a placeholder for it,
+    // means the same in each.
+    let redis_lines = facts.lines(&facts.redis.server);
+    let password = redis_lines
         .iter()
-        .any(|(_, place)| (&place.file, place.line) == (&below.file, below.line));
-    let added = format!("sentinel auth-pass {} {written}", line.split_whitespace().nth(2)?);
-    has_more.then(|| vec![Edit::Insert { place: below, lines: vec![added] }])
+        .filter(|(_, place)| place.file == monitor_place.file)
+        .find_map(|(line, _)| line.strip_prefix("requirepass "))?;
+
+    let sentinel_lines = facts.lines(&sentinel.server);
+    let (monitor_line, _) =
+        sentinel_lines.iter().find(|(line, _)| line.starts_with("sentinel monitor"))?;
+    let master_name = monitor_line.split_whitespace().nth(2)?;
+
+    let below = Place { line: monitor_place.line + 1, ..monitor_place };
+    let has_line_below = sentinel_lines
+        .iter()
+        .any(|(_, place)| place.file == below.file && place.line == below.line);
+    if !has_line_below {
+        return None;
+    }
+
+    let new_line = format!("sentinel auth-pass {master_name} {password}");
+    Some(vec![Edit::Insert { place: below, lines: vec![new_line] }])
 }

@@ -1,4 +1,4 @@
-//! A Sentinel is given a host name and takes only addresses.
+//! Rule: a Sentinel monitors a host name without `resolve-hostnames`, and exits.
 
 use crate::{
     base::products,
@@ -29,100 +29,114 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Programs that contact no other host and change no line of a file.
+const HARMLESS_PROGRAMS: &str = "[ cat chmod chown cp cut echo exit export fi grep head mkdir mv \
+                                 printf seq set sha1sum sleep test touch tr umask";
+
+/// Explains a Sentinel that crashed because it could not resolve its master.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let is_before_6_2 = context.server().id.image.is_official() && !is_since_6_2(context.server());
-    let resolves =
-        is_before_6_2 || context.facts.may_set(context.server(), &["resolve-hostnames yes"]);
-    let crash = super::container_does_not_start::logged(context, Logged::UnresolvedMaster)
-        .filter(|_| !resolves)?;
-    Some(match context.facts.mention(context.server(), &["resolve-hostnames no"]) {
-        Some(line) => crash.at(line).fix("Set `sentinel resolve-hostnames yes`."),
-        None => crash,
-    })
+    let server = context.server();
+    let is_before_6_2 = server.id.image.is_official() && !is_since_6_2(server);
+    if is_before_6_2 || context.facts.may_set(server, &["resolve-hostnames yes"]) {
+        return None;
+    }
+
+    let crash = super::container_does_not_start::logged(context, Logged::UnresolvedMaster)?;
+    match context.facts.mention(server, &["resolve-hostnames no"]) {
+        Some(place) => Some(crash.at(place).fix("Set `sentinel resolve-hostnames yes`.")),
+        None => Some(crash),
+    }
 }
 
+/// Warns if a Sentinel of version 6.2 or later monitors a name that it will not resolve.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (server, monitor) = unresolved(facts)?;
+    let (server, monitor) = find_unresolved_monitor(facts)?;
+    if !is_since_6_2(server) {
+        return None;
+    }
+
     let why = format!(
         "Sentinel would not start: it monitors the name {} without `sentinel resolve-hostnames \
          yes`",
         monitor.host
     );
-    let source = Source::written_if(
+    let config_source = Source::written_if(
         !server.config.has_unknown_lines(),
         "its start script does not add that setting",
     );
-    is_since_6_2(server).then(|| {
-        Explanation::new(server, why)
-            .at(monitor.place.clone())
-            .fails(source.max(Facts::image_source(server)))
-    })
+    let source = config_source.max(Facts::image_source(server));
+    Some(Explanation::new(server, why).at(monitor.place.clone()).fails(source))
 }
 
+/// Whether the newest version that the image may have is 6.2 or later.
 fn is_since_6_2(server: &Server) -> bool {
-    server.id.image.versions()[1] >= (6, 2)
+    let [_, newest] = server.id.image.versions();
+    newest >= (6, 2)
 }
 
-/// Whether the unknown lines of its config may come from outside the files, or put an address in
-/// place of the name.
-fn may_hide_setting(facts: &Facts<'_>, server: &Server) -> bool {
+/// Returns the first Sentinel that monitors a host name without resolving names, and that monitor.
+fn find_unresolved_monitor<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {
+    for sentinel in facts.sentinels() {
+        if may_resolve_names(facts, &sentinel.server) {
+            continue;
+        }
+        if let Some(monitor) = sentinel.monitors.iter().find(|monitor| is_dns_name(&monitor.host)) {
+            return Some((&sentinel.server, monitor));
+        }
+    }
+    None
+}
+
+fn is_dns_name(host: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || ".-".contains(c);
+    host.starts_with(char::is_alphabetic) && host.chars().all(is_allowed)
+}
+
+fn may_resolve_names(facts: &Facts<'_>, server: &Server) -> bool {
+    Facts::sentinel_setting(server, "resolve-hostnames").is_some()
+        || unknown_lines_may_resolve(facts, server)
+        || facts.may_set(server, &["resolve-hostnames"])
+}
+
+/// Whether the config has unknown lines that may come from outside the manifests, or from a script
+/// that replaces the name with an address.
+fn unknown_lines_may_resolve(facts: &Facts<'_>, server: &Server) -> bool {
     if !server.config.has_unknown_lines() {
         return false;
     }
+
     let environment = facts
         .container(server)
         .map(|container| facts.set.environment(&container))
         .unwrap_or_default();
-    let lacks_value =
+    let has_external_variable =
         environment.iter().any(|variable| variable.value.is_none() && variable.source.is_some());
-    let is_from_outside =
-        !server.id.image.is_official() || !server.config.missing.is_empty() || lacks_value;
-    is_from_outside || facts.may_run(server, |command| !is_plain(command))
+    let may_come_from_outside = !server.id.image.is_official()
+        || !server.config.missing.is_empty()
+        || has_external_variable;
+
+    may_come_from_outside || facts.may_run(server, |command| !is_harmless(command))
 }
 
-/// Commands that ask no other host and change no line of a file.
-const PLAIN: &str = "[ cat chmod chown cp cut echo exit export fi grep head mkdir mv printf seq \
-                     set sha1sum sleep test touch tr umask";
-
-fn is_plain(command: &Command) -> bool {
-    match command.program() {
-        "sed" => {
-            command.arguments().iter().all(|word| !word.starts_with('-') || !word.contains('i'))
-        }
-        program
-            if ["-server", "-sentinel"]
-                .iter()
-                .any(|suffix| products::is_redis_with(program, suffix)) =>
-        {
-            true
-        }
-        program => command.is_followed || PLAIN.split(' ').any(|plain| plain == program),
+/// Whether the command can neither look up an address nor edit the config file.
+fn is_harmless(command: &Command) -> bool {
+    let program = command.program();
+    if program == "sed" {
+        let may_edit_in_place =
+            command.arguments().iter().any(|word| word.starts_with('-') && word.contains('i'));
+        return !may_edit_in_place;
     }
+
+    let is_server =
+        ["-server", "-sentinel"].iter().any(|suffix| products::is_redis_with(program, suffix));
+    is_server || command.is_followed || HARMLESS_PROGRAMS.split(' ').any(|name| name == program)
 }
 
+/// Turns on `resolve-hostnames` in the Sentinel that the finding is about.
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let sentinel = facts
         .sentinels()
         .into_iter()
         .find(|sentinel| sentinel.server.id.workload.to_string() == finding.subject)?;
     facts.enable_in_sentinel(&sentinel.server, sentinel.monitors.first(), "resolve-hostnames")
-}
-
-fn unresolved<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {
-    let is_name = |host: &str| {
-        host.starts_with(char::is_alphabetic)
-            && host.chars().all(|letter| {
-                letter.is_ascii_lowercase() || letter.is_ascii_digit() || ".-".contains(letter)
-            })
-    };
-    let resolves = |server: &Server| {
-        Facts::sentinel_setting(server, "resolve-hostnames").is_some()
-            || may_hide_setting(facts, server)
-            || facts.may_set(server, &["resolve-hostnames"])
-    };
-    let mut sentinels =
-        facts.sentinels().into_iter().filter(|sentinel| !resolves(&sentinel.server));
-    sentinels.find_map(|sentinel| {
-        Some((&sentinel.server, sentinel.monitors.iter().find(|monitor| is_name(&monitor.host))?))
-    })
 }

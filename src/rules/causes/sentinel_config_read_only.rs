@@ -1,4 +1,4 @@
-//! A Sentinel cannot write to its config file.
+//! Rule: a Sentinel exits because its config file is mounted read-only.
 
 use crate::{
     manifest::{Edit, roles::Server},
@@ -6,7 +6,6 @@ use crate::{
     survival::wordings::Logged,
     verdicts::finding::Finding,
 };
-use serde_json::Value;
 
 pub(super) const RULE: Rule = Rule {
     id: "sentinel-config-read-only",
@@ -26,66 +25,73 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-const COPY: &str = "/tmp/sentinel.conf";
+/// Where the repair puts a writable copy of the config file.
+const WRITABLE_COPY: &str = "/tmp/sentinel.conf";
 
+/// Explains a Sentinel that crashed because it could not write to its config file.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    read_only(context.facts)
-        .and(super::container_does_not_start::logged(context, Logged::ConfigNotWritable))
+    // The rule applies only if a ConfigMap or Secret provides the file.
+    find_read_only_config(context.facts)?;
+    super::container_does_not_start::logged(context, Logged::ConfigNotWritable)
 }
 
+/// Warns if a Sentinel starts directly from a mounted config file.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (server, file) = read_only(facts)?;
+    let (server, path) = find_read_only_config(facts)?;
     let why = format!(
-        "Sentinel would not start: it must write to {file}, which a ConfigMap or Secret mounts \
+        "Sentinel would not start: it must write to {path}, which a ConfigMap or Secret mounts \
          read-only"
     );
-    Some(
-        Explanation::new(server, why)
-            .at(facts.field(server, "args").or_else(|| facts.field(server, "command")))
-            .fails(Facts::image_source(server)),
-    )
+    let place = facts.field(server, "args").or_else(|| facts.field(server, "command"));
+    Some(Explanation::new(server, why).at(place).fails(Facts::image_source(server)))
 }
 
+/// Copies the config file when the container starts, and runs Sentinel from the copy.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (server, file) = read_only(facts)?;
+    let (server, path) = find_read_only_config(facts)?;
     let container = facts.container(server)?;
-    let names_file = |word: &Value| word == file.as_str();
-    container.items("command").chain(container.items("args")).find(|(_, word)| names_file(word))?;
-    let mut lines = vec![
+    let mut command_line = container.items("command").chain(container.items("args"));
+    if !command_line.any(|(_, word)| word == path) {
+        return None;
+    }
+
+    let mut script = vec![
         "# Sentinel writes its state to its config file.".to_owned(),
-        format!("cat {file} > {COPY}"),
+        format!("cat {path} > {WRITABLE_COPY}"),
     ];
-    // The entry point gives up root.
-    lines.extend(
-        container
-            .items("command")
-            .next()
-            .is_none()
-            .then(|| format!("[ \"$(id -u)\" != 0 ] || chown 999 {COPY}")),
-    );
-    let script = facts.wrap(server, &lines, "", |word| {
-        if names_file(word) { COPY.into() } else { word.clone() }
+    // The image's entrypoint gives up root, so its user must own the copy.
+    let uses_image_entrypoint = container.items("command").next().is_none();
+    if uses_image_entrypoint {
+        script.push(format!("[ \"$(id -u)\" != 0 ] || chown 999 {WRITABLE_COPY}"));
+    }
+    let command_edit = facts.wrap(server, &script, "", |word| {
+        if word == path { WRITABLE_COPY.into() } else { word.clone() }
     })?;
-    let arguments = container.items("args").filter(|(_, word)| names_file(word));
-    Some(
-        arguments
-            .map(|(at, _)| Edit::set(container.workload.object, &at, COPY))
-            .chain([script])
-            .collect(),
-    )
+
+    let mut edits = Vec::new();
+    for (pointer, word) in container.items("args") {
+        if word == path {
+            edits.push(Edit::set(container.workload.object, &pointer, WRITABLE_COPY));
+        }
+    }
+    edits.push(command_edit);
+    Some(edits)
 }
 
-/// A Sentinel whose config file is a mounted one, with that file.
-fn read_only<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a String)> {
-    facts.sentinels().into_iter().filter(|sentinel| !facts.is_compose(&sentinel.server)).find_map(
-        |sentinel| {
-            let (server, file) = (&sentinel.server, sentinel.server.config.files.first()?);
-            facts
-                .set
-                .mounted_files(&facts.container(server)?)
-                .iter()
-                .any(|mounted| mounted.path == *file)
-                .then_some((server, file))
-        },
-    )
+/// Returns the first Sentinel whose config file comes from a ConfigMap or Secret, and the file's
+/// path.
+fn find_read_only_config<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a str)> {
+    for sentinel in facts.sentinels() {
+        let server = &sentinel.server;
+        if facts.is_compose(server) {
+            continue;
+        }
+
+        let Some(path) = server.config.files.first() else { continue };
+        let Some(container) = facts.container(server) else { continue };
+        if facts.set.mounted_files(&container).iter().any(|file| file.path == *path) {
+            return Some((server, path.as_str()));
+        }
+    }
+    None
 }

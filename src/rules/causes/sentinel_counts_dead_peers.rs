@@ -1,8 +1,8 @@
-//! Replaced Sentinels still count towards the majority.
+//! Rule: Sentinels still count peers whose pods were replaced, so the majority keeps growing.
 
 use crate::{
     manifest::{
-        Edit,
+        Edit, Place,
         roles::{Server, has_words},
     },
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
@@ -35,140 +35,183 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// A shell expression that derives a Sentinel id from the pod's name.
+const ID_FROM_POD_NAME: &str = "$(echo $HOSTNAME | sha1sum | cut -c1-40)";
+
+/// Explains a wrong count of Sentinels, or a vote that dead Sentinels made impossible to win.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let outvoted = |monitor: &Monitor| {
-        dead(context.observation, monitor) > 0 && monitor.votes_needed() > context.voters()
-    };
+    let observation = context.observation;
     let view = context.view();
-    let not_elected = context.observation.logged(Logged::NotElected);
-    let (member, monitor) = match &context.symptom.kind {
-        SymptomKind::NoMajority { pod, .. } => view.monitors().find(|(member, monitor)| {
-            member.pod == *pod && dead(context.observation, monitor) > 0
+    let lost_election_line = observation.logged(Logged::NotElected);
+
+    let (sentinel, monitor) = match &context.symptom.kind {
+        SymptomKind::Miscounts => return explain_wrong_count(context),
+        SymptomKind::NoMajority { pod, .. } => view.monitors().find(|(sentinel, monitor)| {
+            sentinel.pod == *pod && counts_dead_peers(observation, monitor)
         })?,
-        SymptomKind::NotPromoted { .. }
-            if not_elected.is_some() || view.monitors().all(|(_, monitor)| outvoted(monitor)) =>
-        {
-            view.monitors().find(|(_, monitor)| outvoted(monitor))?
-        }
-        SymptomKind::Miscounts => {
-            let (member, monitor) =
-                view.monitors().find(|(_, monitor)| dead(context.observation, monitor) > 0)?;
-            let (pod, votes, counted) =
-                (&member.pod, monitor.votes_needed(), monitor.other_sentinels + 1);
-            let why = format!(
-                "the Sentinel of {pod} still counts dead Sentinels, so its majority is {votes} of \
-                 {counted}"
-            );
-            return Some(explain(context.facts, member, why));
+        SymptomKind::NotPromoted { .. } => {
+            let none_can_win =
+                view.monitors().all(|(_, monitor)| cannot_win_vote(context, monitor));
+            if lost_election_line.is_none() && !none_can_win {
+                return None;
+            }
+            view.monitors().find(|(_, monitor)| cannot_win_vote(context, monitor))?
         }
         _ => return None,
     };
+
     let why = format!(
         "the Sentinel of {} still counts dead Sentinels, so its majority is {} of {}, and only {} \
          could vote",
-        member.pod,
+        sentinel.pod,
         monitor.votes_needed(),
         monitor.other_sentinels + 1,
         context.voters()
     );
-    Some(explain(context.facts, member, why).quote(not_elected).roles(view))
+    Some(explain(context.facts, sentinel, why).quote(lost_election_line).roles(view))
 }
 
+fn explain_wrong_count(context: &Context<'_>) -> Option<Explanation> {
+    let mut monitors = context.view().monitors();
+    let (sentinel, monitor) =
+        monitors.find(|(_, monitor)| counts_dead_peers(context.observation, monitor))?;
+
+    let why = format!(
+        "the Sentinel of {} still counts dead Sentinels, so its majority is {} of {}",
+        sentinel.pod,
+        monitor.votes_needed(),
+        monitor.other_sentinels + 1
+    );
+    Some(explain(context.facts, sentinel, why))
+}
+
+/// Whether a Sentinel counts dead peers, and needs more votes than there were live Sentinels.
+fn cannot_win_vote(context: &Context<'_>, monitor: &Monitor) -> bool {
+    counts_dead_peers(context.observation, monitor) && monitor.votes_needed() > context.voters()
+}
+
+/// Whether a Sentinel counts more Sentinels than the deployment has.
+fn counts_dead_peers(observation: &Observation, monitor: &Monitor) -> bool {
+    let members = &observation.before.view.members;
+    let deployed = members.iter().filter(|member| member.is_sentinel).count() as u64;
+    let counted = monitor.other_sentinels + 1;
+    counted > deployed
+}
+
+/// Warns about each Sentinel that counts dead peers after the event.
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let monitors = observation.after.iter().flat_map(|after| after.view.monitors());
+    let Some(after) = &observation.after else { return Vec::new() };
     let why = "a later failover may find no majority: the Sentinels still count dead Sentinels \
                whose pods were replaced";
-    monitors
-        .filter(|(_, monitor)| dead(observation, monitor) > 0)
-        .map(|(member, _)| Explanation {
-            event: observation.event,
-            ..explain(facts, member, why.to_owned()).predicted()
-        })
-        .collect()
+
+    let mut explanations = Vec::new();
+    for (sentinel, monitor) in after.view.monitors() {
+        if counts_dead_peers(observation, monitor) {
+            let explanation = explain(facts, sentinel, why.to_owned()).predicted();
+            explanations.push(Explanation { event: observation.event, ..explanation });
+        }
+    }
+    explanations
 }
 
-/// How many more Sentinels it counts than the deployment has.
-fn dead(observation: &Observation, monitor: &Monitor) -> u64 {
-    (monitor.other_sentinels + 1).saturating_sub(
-        observation.before.view.members.iter().filter(|member| member.is_sentinel).count() as u64,
-    )
+/// Blames the Sentinel's `myid` line, or else its `sentinel monitor` line.
+fn explain(facts: &Facts<'_>, sentinel: &Member, why: String) -> Explanation {
+    let server = facts.server_of(sentinel);
+    let place = facts.mention(server, &["myid"]).or_else(|| facts.monitor_line(server));
+    Explanation::new(server, why).at(place)
 }
 
-fn explain(facts: &Facts<'_>, member: &Member, why: String) -> Explanation {
-    let server = facts.server_of(member);
-    Explanation::new(server, why)
-        .at(facts.mention(server, &["myid"]).or_else(|| facts.monitor_line(server)))
-}
-
+/// Warns if a replaced Sentinel would join its peers under a new id.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let forgets = |server: &Server| {
-        let is_temporary = |file: &String| {
-            file.starts_with("/tmp/")
-                || !file.starts_with(&facts.redis.data.mount_path)
-                || !facts.redis.data.volume.outlives_the_pod()
-        };
-        let is_own = server.id.workload == facts.redis.server.id.workload;
-        is_own
-            && !announces_name(facts, server)
-            && server.config.files.first().is_some_and(is_temporary)
-            && !facts.may_set(server, &["myid"])
-            && Facts::sentinel_setting(server, "myid").is_none()
-    };
-    let server = &facts.sentinels().into_iter().find(|sentinel| forgets(&sentinel.server))?.server;
-    Some(
-        Explanation::new(
-            server,
-            "a replaced Sentinel may get a new id, and the others would still count the old one",
-        )
-        .at(facts.monitor_line(server)),
-    )
+    let sentinel =
+        facts.sentinels().into_iter().find(|sentinel| leaves_dead_id(facts, &sentinel.server))?;
+
+    let server = &sentinel.server;
+    let why = "a replaced Sentinel may get a new id, and the others would still count the old one";
+    Some(Explanation::new(server, why).at(facts.monitor_line(server)))
 }
 
-/// A new id at a known address replaces the old one.
-fn announces_name(facts: &Facts<'_>, server: &Server) -> bool {
+/// Whether this Sentinel runs in the pods of Redis, and its old id stays behind when its pod is
+/// replaced.
+fn leaves_dead_id(facts: &Facts<'_>, server: &Server) -> bool {
+    // A new id at a known host name replaces the old id.
+    let is_in_redis_pod = server.id.workload == facts.redis.server.id.workload;
+    if !is_in_redis_pod || announces_host_name(facts, server) {
+        return false;
+    }
+
+    let Some(config_path) = server.config.files.first() else { return false };
+    let data = &facts.redis.data;
+    let loses_config = config_path.starts_with("/tmp/")
+        || !config_path.starts_with(&data.mount_path)
+        || !data.volume.outlives_the_pod();
+
+    loses_config
+        && !facts.may_set(server, &["myid"])
+        && Facts::sentinel_setting(server, "myid").is_none()
+}
+
+/// Whether `sentinel announce-ip` seems to get a host name. `hostname -i` prints an address.
+fn announces_host_name(facts: &Facts<'_>, server: &Server) -> bool {
     let scripts = facts.scripts(server);
     let mut lines = scripts.iter().flat_map(|script| script.lines_with("sentinel announce-ip"));
     lines.any(|line| line.to_lowercase().contains("name") && !has_words(&line, "hostname i"))
 }
 
+/// Adds a `sentinel myid` that is derived from the pod's name, in a place where a shell expands it.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     // Only the pods of a StatefulSet keep their names.
-    let server = &facts
+    let sentinel = facts
         .sentinels()
         .into_iter()
-        .find(|sentinel| sentinel.server.id.workload.kind == "StatefulSet")?
-        .server;
-    let (id, lines) = ("$(echo $HOSTNAME | sha1sum | cut -c1-40)", facts.lines(server));
-    // A shell expands a here-document unless its delimiter is quoted.
-    let opens = |line: &str| {
-        line.split_once("<<").is_some_and(|(_, delimiter)| !delimiter.contains(['\'', '"']))
-    };
-    let mut document = lines.iter().skip_while(|(line, _)| !opens(line)).skip(1);
-    if let Some((_, place)) = document.find(|(line, _)| line.starts_with("sentinel monitor")) {
-        return Some(vec![Edit::Insert {
-            place: place.clone(),
-            lines: vec![format!("sentinel myid {id}")],
-        }]);
+        .find(|sentinel| sentinel.server.id.workload.kind == "StatefulSet")?;
+    let lines = facts.lines(&sentinel.server);
+
+    if let Some(edit) = add_id_to_here_document(&lines) {
+        return Some(vec![edit]);
     }
-    let appended = lines
-        .iter()
-        .filter(|(line, place)| place.column == 0 && line.starts_with("echo \"sentinel monitor"))
-        .map(|(line, place)| {
-            let file = line
-                .rsplit_once("\" >> ")
-                .map(|(_, file)| file)
-                .filter(|file| !file.contains([' ', ';']))?;
-            Some(Edit::Insert {
-                place: place.clone(),
-                lines: vec![format!("echo \"sentinel myid {id}\" >> {file}")],
-            })
-        });
-    // The new line would take over the condition of the line above.
-    let is_continued = lines.iter().any(|(line, _)| line.ends_with(['|', '&', '\\']));
-    if let Some(edits) =
-        appended.collect::<Option<Vec<_>>>().filter(|edits| !edits.is_empty() && !is_continued)
-    {
+    if let Some(edits) = add_id_with_echo(&lines) {
         return Some(edits);
     }
-    facts.add_shell_arguments(server, &format!("--sentinel myid {id}"))
+    facts.add_shell_arguments(&sentinel.server, &format!("--sentinel myid {ID_FROM_POD_NAME}"))
+}
+
+/// Inserts the id above a `sentinel monitor` line in a here-document.
+fn add_id_to_here_document(lines: &[(String, Place)]) -> Option<Edit> {
+    let mut document = lines.iter().skip_while(|(line, _)| !opens_expanded_document(line)).skip(1);
+    let (_, place) = document.find(|(line, _)| line.starts_with("sentinel monitor"))?;
+
+    let new_line = format!("sentinel myid {ID_FROM_POD_NAME}");
+    Some(Edit::Insert { place: place.clone(), lines: vec![new_line] })
+}
+
+/// Whether the line opens a here-document that the shell expands: one without a quoted delimiter.
+fn opens_expanded_document(line: &str) -> bool {
+    line.split_once("<<").is_some_and(|(_, delimiter)| !delimiter.contains(['\'', '"']))
+}
+
+/// Inserts an `echo` of the id above each `echo "sentinel monitor …" >> FILE` of a script. Returns
+/// `None` if there is no such line, or if one of them cannot be edited safely.
+fn add_id_with_echo(lines: &[(String, Place)]) -> Option<Vec<Edit>> {
+    // After a continued line, the new line would take over the condition of the line above.
+    if lines.iter().any(|(line, _)| line.ends_with(['|', '&', '\\'])) {
+        return None;
+    }
+
+    let mut edits = Vec::new();
+    for (line, place) in lines {
+        let is_script_line = place.column == 0;
+        if !is_script_line || !line.starts_with("echo \"sentinel monitor") {
+            continue;
+        }
+
+        let (_, file) = line.rsplit_once("\" >> ")?;
+        if file.contains([' ', ';']) {
+            return None;
+        }
+        let new_line = format!("echo \"sentinel myid {ID_FROM_POD_NAME}\" >> {file}");
+        edits.push(Edit::Insert { place: place.clone(), lines: vec![new_line] });
+    }
+
+    if edits.is_empty() { None } else { Some(edits) }
 }

@@ -1,4 +1,4 @@
-//! A Sentinel knows one Redis by its name and by its address.
+//! Rule: a Sentinel lists one Redis twice, once by its host name and once by its IP address.
 
 use crate::{
     manifest::{
@@ -8,7 +8,7 @@ use crate::{
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         Event,
-        view::{ProblemKind, View},
+        view::{Member, ProblemKind, View},
     },
     verdicts::finding::Finding,
 };
@@ -36,62 +36,83 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a missing master, if a Redis that a Sentinel listed twice now follows itself.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.problem_of(&[ProblemKind::NoMaster])?;
+    if !context.is(&[ProblemKind::NoMaster]) {
+        return None;
+    }
+
     let view = context.view();
-    let (member, _) = view
-        .replicas()
-        .find(|(member, redis)| redis.follows.as_ref().is_some_and(|host| member.is_at(host)))?;
-    let is_listed_twice =
-        |ids: &[String]| ids.iter().filter(|id| member.run_id.as_ref() == Some(id)).count() > 1;
+    let replica = find_replica_of_itself(view)?;
     let (sentinel, _) = context
         .later_views()
         .flat_map(View::monitors)
-        .find(|(_, monitor)| is_listed_twice(&monitor.reachable_replicas))?;
+        .find(|(_, monitor)| is_listed_twice(replica, &monitor.reachable_replicas))?;
+
     let why = format!(
         "no Redis is master: the Sentinels listed {} twice, promoted it, and then made it follow \
          itself",
-        member.pod
+        replica.pod
     );
     let place = context.facts.monitor_line(context.facts.server_of(sentinel));
-    Some(Explanation::new(context.facts.server_of(member), why).at(place).roles(view))
+    Some(Explanation::new(context.facts.server_of(replica), why).at(place).roles(view))
 }
 
+fn find_replica_of_itself(view: &View) -> Option<&Member> {
+    for (replica, redis) in view.replicas() {
+        if redis.follows.as_ref().is_some_and(|host| replica.is_at(host)) {
+            return Some(replica);
+        }
+    }
+    None
+}
+
+fn is_listed_twice(replica: &Member, run_ids: &[String]) -> bool {
+    run_ids.iter().filter(|id| replica.run_id.as_ref() == Some(*id)).count() > 1
+}
+
+/// Warns if the Sentinels use a host name for a pod that announces its IP address.
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let warn = |(_, monitor): (&Server, &Monitor)| {
-        let why = format!(
-            "a second failover may leave no master: the Sentinels would know {} by that name and \
-             by its address",
-            monitor.host
-        );
-        facts.warn(why).at(monitor.place.clone()).of_event(Event::Failover)
-    };
-    Vec::from_iter(monitor_by_name(facts).map(warn))
+    let Some((_, monitor)) = find_monitor_by_name(facts) else { return Vec::new() };
+
+    let why = format!(
+        "a second failover may leave no master: the Sentinels would know {} by that name and by \
+         its address",
+        monitor.host
+    );
+    vec![facts.warn(why).at(monitor.place.clone()).of_event(Event::Failover)]
 }
 
+/// Makes both Redis and Sentinel announce host names.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (sentinel, monitor) = monitor_by_name(facts)?;
+    let (sentinel, monitor) = find_monitor_by_name(facts)?;
     let (_, domain) = monitor.host.split_once('.')?;
-    let mut edits = facts.add_shell_arguments(
-        &facts.redis.server,
-        &format!("--replica-announce-ip $HOSTNAME.{domain}"),
-    )?;
+
+    let arguments = format!("--replica-announce-ip $HOSTNAME.{domain}");
+    let mut edits = facts.add_shell_arguments(&facts.redis.server, &arguments)?;
     edits.extend(facts.enable_in_sentinel(sentinel, Some(monitor), "announce-hostnames")?);
     Some(edits)
 }
 
-/// A Sentinel that monitors the first of several pods by its name, while the pods announce their
-/// addresses.
-fn monitor_by_name<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {
-    let server = &facts.redis.server;
-    let first_pod = format!("{}-0.", server.id.workload.name);
-    let mut monitors = facts
-        .sentinels()
-        .into_iter()
-        .flat_map(|sentinel| sentinel.monitors.iter().map(|monitor| (&sentinel.server, monitor)));
-    let found =
-        monitors.find(|(_, monitor)| facts.pods() > 1 && monitor.host.starts_with(&first_pod))?;
-    let announces_address = facts.known("replica-announce-ip", "") == Some("")
-        && !facts.may_set(server, &["replica-announce-ip", "slave-announce-ip"]);
-    announces_address.then_some(found)
+/// Returns a Sentinel that monitors the first of several Redis pods by its host name, and that
+/// monitor. Returns `None` unless the Redis pods announce their IP addresses.
+fn find_monitor_by_name<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Monitor)> {
+    if facts.pods() <= 1 {
+        return None;
+    }
+
+    let first_pod = format!("{}-0.", facts.redis.server.id.workload.name);
+    for sentinel in facts.sentinels() {
+        for monitor in &sentinel.monitors {
+            if monitor.host.starts_with(&first_pod) {
+                return announces_ip_address(facts).then_some((&sentinel.server, monitor));
+            }
+        }
+    }
+    None
+}
+
+fn announces_ip_address(facts: &Facts<'_>) -> bool {
+    facts.known("replica-announce-ip", "") == Some("")
+        && !facts.may_set(&facts.redis.server, &["replica-announce-ip", "slave-announce-ip"])
 }

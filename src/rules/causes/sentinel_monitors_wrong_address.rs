@@ -1,11 +1,12 @@
-//! A Sentinel monitors an address that is not the master.
+//! Rule: the address in `sentinel monitor` does not lead to the master, or not only to the master.
 
+use super::replica_cannot_connect::is_address_of_removed_pod;
 use crate::{
-    manifest::{Index, Source, compose::is_loopback, roles::Sentinel},
+    manifest::{Index, Object, Source, compose::is_loopback, roles::Sentinel},
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::{
         observation::ClientRoute,
-        view::{Member, ProblemKind, View},
+        view::{Member, Monitor, ProblemKind},
     },
 };
 
@@ -26,84 +27,109 @@ pub(in crate::rules) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a problem of the Sentinels with the first wrong address that one of them reports.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is(&[
-        ProblemKind::SentinelWithoutMaster,
-        ProblemKind::SentinelWithoutPeers,
-        ProblemKind::ClientsFail,
-    ]) && !context.is_not_promoted()
-    {
+    if !may_be_caused_by_sentinels(context) {
         return None;
     }
-    let (view, lacks_master) = (context.view(), context.is(&[ProblemKind::SentinelWithoutMaster]));
-    if context.is(&[ProblemKind::ClientsFail])
-        && context.observation.route != ClientRoute::Sentinels
-    {
-        return None;
+
+    for (sentinel, monitor) in context.monitors() {
+        let Some(description) = describe_wrong_address(context, monitor) else { continue };
+        let why = if monitor.host.is_empty() {
+            "a Sentinel monitors a name that does not resolve".to_owned()
+        } else {
+            format!("a Sentinel monitors {}, {description}", monitor.host)
+        };
+
+        let server = context.facts.server_of(sentinel);
+        let place = context.facts.monitor_line(server);
+        return Some(Explanation::new(server, why).at(place).roles(context.view()));
     }
-    context.monitors().find_map(|(member, monitor)| {
-        let host = monitor.host.as_str();
-        let behind = |member: &Member| {
-            context
-                .facts
-                .server_of(member)
-                .services
-                .iter()
-                .any(|service| host.split('.').next() == Some(&service.key.name))
-        };
-        let has_ip = |view: &View| view.members.iter().any(|member| member.ip == host);
-        let what = if monitor.is_on_loopback() {
-            "which is another server in every pod"
-        } else if view.replicas().any(|(replica, _)| behind(replica)) {
-            "a Service that leads to replicas"
-        } else if !lacks_master {
-            return None;
-        } else if view.names_a_replica(monitor) {
-            "which is a replica"
-        } else if !has_ip(view)
-            && (has_ip(&context.observation.before.view) || context.later_views().any(has_ip))
-        {
-            "the stale address of a pod that is gone"
-        } else if monitor.run_id.is_empty()
-            && !view.members.iter().any(|member| member.is_at(host) || behind(member))
-        {
-            "which is no Redis pod's address and has never answered it"
-        } else {
-            return None;
-        };
-        let server = context.facts.server_of(member);
-        let why = if host.is_empty() {
-            "a Sentinel monitors a name that does not resolve".into()
-        } else {
-            format!("a Sentinel monitors {host}, {what}")
-        };
-        Some(Explanation::new(server, why).at(context.facts.monitor_line(server)).roles(view))
-    })
+    None
 }
 
+fn may_be_caused_by_sentinels(context: &Context<'_>) -> bool {
+    if context.is(&[ProblemKind::ClientsFail]) {
+        return context.observation.route == ClientRoute::Sentinels;
+    }
+    context.is(&[ProblemKind::SentinelWithoutMaster, ProblemKind::SentinelWithoutPeers])
+        || context.is_not_promoted()
+}
+
+/// Describes what is wrong with the monitored address, or returns `None` if nothing seems to be.
+fn describe_wrong_address(context: &Context<'_>, monitor: &Monitor) -> Option<&'static str> {
+    let view = context.view();
+    let host = monitor.host.as_str();
+    if monitor.is_on_loopback() {
+        return Some("which is another server in every pod");
+    }
+    if view.replicas().any(|(replica, _)| is_behind_service(context.facts, replica, host)) {
+        return Some("a Service that leads to replicas");
+    }
+
+    // The remaining mistakes only explain a Sentinel that has no master.
+    if !context.is(&[ProblemKind::SentinelWithoutMaster]) {
+        return None;
+    }
+    if view.names_a_replica(monitor) {
+        return Some("which is a replica");
+    }
+    if is_address_of_removed_pod(context, host) {
+        return Some("the stale address of a pod that is gone");
+    }
+
+    let has_answered = !monitor.run_id.is_empty();
+    let leads_to_a_pod = view
+        .members
+        .iter()
+        .any(|member| member.is_at(host) || is_behind_service(context.facts, member, host));
+    if has_answered || leads_to_a_pod {
+        return None;
+    }
+    Some("which is no Redis pod's address and has never answered it")
+}
+
+/// Whether the host is the DNS name of a Service that selects this member.
+fn is_behind_service(facts: &Facts<'_>, member: &Member, host: &str) -> bool {
+    let first_label = host.split('.').next();
+    let services = &facts.server_of(member).services;
+    services.iter().any(|service| first_label == Some(service.key.name.as_str()))
+}
+
+/// Warns about Sentinels that monitor no Redis of the manifests.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    // A pod whose Service is missing has a finding of its own.
-    let mut sentinels = facts
-        .sentinels()
-        .into_iter()
-        .filter(|sentinel| !sentinel.server.names_as_master(&facts.redis.server));
-    sentinels
-        .find_map(|sentinel| stray(facts.set, sentinel).or_else(|| on_loopback(facts, sentinel)))
+    for sentinel in facts.sentinels() {
+        // If it names a Redis pod whose Service is missing, another rule reports that.
+        if sentinel.server.names_as_master(&facts.redis.server) {
+            continue;
+        }
+
+        let explanation = stray(facts.set, sentinel).or_else(|| explain_loopback(facts, sentinel));
+        if explanation.is_some() {
+            return explanation;
+        }
+    }
+    None
 }
 
-/// Sentinels that monitor their own pod, in which nothing else runs.
-fn on_loopback(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
+/// Reports a Sentinel that monitors its own pod, although nothing else runs there.
+fn explain_loopback(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
     let server = &sentinel.server;
-    let monitor = sentinel
-        .monitors
-        .first()
-        .filter(|_| server.configured_masters().all(|host| is_loopback(host)))?;
+    let monitor = sentinel.monitors.first()?;
+    if !server.configured_masters().all(|host| is_loopback(host)) {
+        return None;
+    }
+
     let workload = facts.workload(server)?;
-    let is_alone = workload.containers().filter(|container| !container.init).count() == 1
-        && server.starts.len() == 1;
+    let containers = workload.containers().filter(|container| !container.init).count();
+    let is_alone = containers == 1 && server.starts.len() == 1;
     let shares_network =
         workload.object.shares_loopback() || facts.field(server, "hostNetwork").is_some();
-    let is_as_written = server.id.image.is_official() && !server.config.has_unknown_lines();
+    let config_is_known = server.id.image.is_official() && !server.config.has_unknown_lines();
+    if !is_alone || shares_network || !config_is_known {
+        return None;
+    }
+
     let why = format!(
         "the Sentinels watch no Redis: they monitor {}, and no Redis runs in their pod",
         monitor.host
@@ -111,26 +137,29 @@ fn on_loopback(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
     let explanation = Explanation::new(server, why)
         .at(monitor.place.clone())
         .fix("Monitor the stable DNS name of the master.");
-    (is_alone && !shares_network && is_as_written)
-        .then(|| explanation.rests_on(Source::inferred("nothing gives them another master later")))
+    Some(explanation.rests_on(Source::inferred("nothing gives them another master later")))
 }
 
-/// Sentinels that watch no Redis of the set.
+/// Reports a Sentinel that monitors a host name which the manifests do not provide.
 pub(in crate::rules) fn stray(set: &Index<'_>, sentinel: &Sentinel) -> Option<Explanation> {
     let monitor = sentinel.stray_monitor(set)?;
-    let elsewhere = set
-        .all
-        .of_kind("Service")
-        .find(|service| monitor.host.split('.').take(2).any(|name| name == service.name()));
-    let reason = match elsewhere {
+    let service_elsewhere =
+        set.all.of_kind("Service").find(|service| names_service(&monitor.host, service));
+    let reason = match service_elsewhere {
         Some(service) => {
             format!("Service {} is in namespace {}", service.name(), service.namespace())
         }
         None => "nothing has that name".to_owned(),
     };
+
     let why = format!("the Sentinels watch no Redis: they monitor {}, and {reason}", monitor.host);
     let explanation = Explanation::new(&sentinel.server, why)
         .at(monitor.place.clone())
         .fix("Monitor the stable DNS name of the master.");
     Some(explanation.rests_on(Source::inferred("no other files deploy it")))
+}
+
+/// Whether the host begins with `SERVICE` or `POD.SERVICE`.
+fn names_service(host: &str, service: &Object) -> bool {
+    host.split('.').take(2).any(|label| label == service.name())
 }

@@ -1,8 +1,8 @@
-//! One container is meant to run Redis and Sentinel, and only Redis runs.
+//! Rule: one container is meant to run both Redis and Sentinel, but only Redis runs.
 
 use crate::{
     rules::{Category, Rule, context::Context, explanation::Explanation},
-    survival::view::ProblemKind,
+    survival::view::{Member, ProblemKind},
 };
 
 pub(super) const RULE: Rule = Rule {
@@ -16,16 +16,21 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a container in which Redis answers and its second server does not.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.problem_of(&[ProblemKind::NotReady])?;
+    if !context.is(&[ProblemKind::NotReady]) {
+        return None;
+    }
+
     let redis = context.member().filter(|member| member.redis().is_some())?;
-    context.view().members.iter().find(|member| {
-        (&member.uid, &member.container) == (&redis.uid, &redis.container) && !member.answers()
-    })?;
+    let members = context.view().members.iter();
+    let mut in_same_container =
+        members.filter(|member| member.uid == redis.uid && member.container == redis.container);
+    if in_same_container.all(Member::answers) {
+        return None;
+    }
+
     let why = "Sentinel does not start: it shares its container with Redis, and only Redis answers";
-    Some(
-        context
-            .explain(why)
-            .at(context.facts.mention(context.server(), &["redis-sentinel ", "--sentinel"])),
-    )
+    let place = context.facts.mention(context.server(), &["redis-sentinel ", "--sentinel"]);
+    Some(context.explain(why).at(place))
 }

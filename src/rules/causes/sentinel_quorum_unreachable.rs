@@ -1,7 +1,7 @@
-//! Too few Sentinels are left to agree on a failover.
+//! Rule: too few Sentinels are left to agree on a failover.
 
 use crate::{
-    manifest::Edit,
+    manifest::{Edit, roles::Sentinel},
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
     survival::view::ProblemKind,
     verdicts::finding::Finding,
@@ -25,138 +25,180 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// The fewest Sentinels that still have a majority after one is lost.
+const MIN_SENTINELS: u64 = 3;
+
+fn majority_of(sentinels: u64) -> u64 {
+    sentinels / 2 + 1
+}
+
+/// Adds up the pods of these Sentinel workloads. Returns `None` if one has no fixed replica count.
+fn count_pods<'s>(sentinels: impl Iterator<Item = &'s Sentinel>) -> Option<u64> {
+    sentinels.map(|sentinel| sentinel.server.replicas).sum()
+}
+
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    if !context.is_not_promoted() {
-        let problem = context.problem_of(&[ProblemKind::NotReady])?;
-        let mut warnings =
-            context.observation.warnings.iter().filter(|warning| warning.object == problem.pod);
-        let probe = warnings.rfind(|warning| {
-            ["ckquorum", "CKQUORUM", "NOQUORUM"].iter().any(|word| warning.message.contains(word))
-        })?;
-        let Explanation { subject, why, place, fix, .. } = predict(context.facts).pop()?;
-        return Some(
-            Explanation { subject, place, fix, ..context.explain(why) }
-                .quote(probe.message.as_str()),
-        );
+    if context.is_not_promoted() {
+        explain_failed_failover(context)
+    } else {
+        explain_failed_quorum_probe(context)
     }
+}
+
+/// Explains a pod that is not ready because its probe runs `SENTINEL CKQUORUM`.
+fn explain_failed_quorum_probe(context: &Context<'_>) -> Option<Explanation> {
+    let problem = context.problem_of(&[ProblemKind::NotReady])?;
+    let warnings = &context.observation.warnings;
+    let warning = warnings
+        .iter()
+        .rfind(|warning| warning.object == problem.pod && mentions_quorum(&warning.message))?;
+
+    let Explanation { subject, why, place, fix, .. } = predict(context.facts).pop()?;
+    let explanation = Explanation { subject, place, fix, ..context.explain(why) };
+    Some(explanation.quote(warning.message.as_str()))
+}
+
+fn mentions_quorum(message: &str) -> bool {
+    ["ckquorum", "CKQUORUM", "NOQUORUM"].iter().any(|word| message.contains(word))
+}
+
+/// Explains why no replica was promoted, if too few Sentinels could vote.
+fn explain_failed_failover(context: &Context<'_>) -> Option<Explanation> {
+    let facts = context.facts;
     let before = &context.observation.before.view;
-    let (member, monitor) = before.monitors().min_by_key(|(_, monitor)| monitor.quorum)?;
-    let (all, left, quorum) = (before.sentinels().count() as u64, context.voters(), monitor.quorum);
-    let (majority, server) = (all / 2 + 1, context.facts.server_of(member));
-    if left >= quorum.max(majority) {
+    let (sentinel, monitor) = before.monitors().min_by_key(|(_, monitor)| monitor.quorum)?;
+    let server = facts.server_of(sentinel);
+
+    let total = before.sentinels().count() as u64;
+    let voters = context.voters();
+    let quorum = monitor.quorum;
+    let majority = majority_of(total);
+    if voters >= quorum.max(majority) {
         return None;
     }
-    let why = if quorum > all {
-        format!("the quorum is {quorum} and there are {all} Sentinels")
+
+    let why = if quorum > total {
+        format!("the quorum is {quorum} and there are {total} Sentinels")
     } else {
         format!(
-            "{left} of {all} Sentinels were left, and a failover needs the quorum of {quorum} and \
-             a majority of {majority}"
+            "{voters} of {total} Sentinels were left, and a failover needs the quorum of {quorum} \
+             and a majority of {majority}"
         )
     };
     let explanation = Explanation::new(server, why).roles(context.view());
-    Some(if left >= majority || quorum > all && all >= 3 {
-        explanation
-            .at(context.facts.monitor_line(server))
-            .fix(format!("Set the quorum to {majority}."))
-    } else if all < 3 {
-        explanation.at(context.facts.workload_field(server, "/spec/replicas"))
-    } else {
-        let node = &before
-            .members
-            .iter()
-            .find(|member| context.fault().is_some_and(|fault| fault.master == member.pod))?
-            .node;
-        let beside = before.sentinels().filter(|(member, _)| member.node == *node).count() as u64;
-        if all - beside >= majority {
-            return None;
-        }
-        Explanation {
-            why: format!("{}; {beside} ran on the master's node", explanation.why),
-            ..explanation
-        }
-        .at(context.facts.field(server, "affinity"))
-        .fix("Spread the Sentinels over nodes with a required `podAntiAffinity`.")
-    })
+
+    // Blame the quorum, else the number of Sentinels, else their placement.
+    let quorum_is_too_high = voters >= majority || (quorum > total && total >= MIN_SENTINELS);
+    if quorum_is_too_high {
+        let fix = format!("Set the quorum to {majority}.");
+        return Some(explanation.at(facts.monitor_line(server)).fix(fix));
+    }
+    if total < MIN_SENTINELS {
+        return Some(explanation.at(facts.workload_field(server, "/spec/replicas")));
+    }
+
+    let on_master_node = count_sentinels_on_master_node(context)?;
+    if total - on_master_node >= majority {
+        return None;
+    }
+    let why = format!("{}; {on_master_node} ran on the master's node", explanation.why);
+    let fix = "Spread the Sentinels over nodes with a required `podAntiAffinity`.";
+    Some(Explanation { why, ..explanation }.at(facts.field(server, "affinity")).fix(fix))
 }
 
+/// Counts the Sentinels that shared a node with the failed master before the event.
+fn count_sentinels_on_master_node(context: &Context<'_>) -> Option<u64> {
+    let before = &context.observation.before.view;
+    let fault = context.fault()?;
+    let master = before.members.iter().find(|member| member.pod == fault.master)?;
+    Some(before.sentinels().filter(|(sentinel, _)| sentinel.node == master.node).count() as u64)
+}
+
+/// Reports each Sentinel workload in the namespace of Redis whose quorum can never be reached.
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let Some(all) =
-        facts.roles.sentinels.iter().map(|sentinel| sentinel.server.replicas).sum::<Option<u64>>()
-    else {
+    let sentinels = &facts.roles.sentinels;
+    let Some(total) = count_pods(sentinels.iter()) else { return Vec::new() };
+    if total == 0 {
         return Vec::new();
-    };
-    let near = facts.roles.sentinels.iter().filter(|sentinel| {
-        all > 0 && sentinel.server.id.workload.namespace == facts.redis.server.id.workload.namespace
-    });
-    near.filter_map(|sentinel| {
-        let monitor = sentinel.monitors.iter().max_by_key(|monitor| monitor.quorum)?;
-        let quorum = monitor.quorum.filter(|quorum| u64::from(*quorum) > all)?;
-        let why = format!(
-            "a failover may never begin: the quorum is {quorum} and the number of Sentinels is \
-             {all}"
-        );
-        let explanation = Explanation::new(&sentinel.server, why)
-            .at(monitor.place.clone())
-            .fails(facts.scale_source(&sentinel.server));
-        let fix = if all < 3 {
-            format!("{} If you need no failover, set the quorum to {all}.", RULE.fix)
-        } else {
-            format!("Set the quorum to {}.", all / 2 + 1)
-        };
-        Some(explanation.fix(fix))
-    })
-    .collect()
+    }
+
+    let namespace = &facts.redis.server.id.workload.namespace;
+    sentinels
+        .iter()
+        .filter(|sentinel| sentinel.server.id.workload.namespace == *namespace)
+        .filter_map(|sentinel| explain_quorum_above_total(facts, sentinel, total))
+        .collect()
 }
 
-/// The quorum needs every Sentinel, and one is lost with the master's pod. Fewer than three have a
-/// rule of their own.
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let sentinels = facts.sentinels();
-    let beside = sentinels
-        .iter()
-        .find(|sentinel| sentinel.server.id.workload == facts.redis.server.id.workload)?;
-    let monitor = beside.monitors.first()?;
-
-    // The Sentinels in the pods of another workload may watch the same master.
-    let voters =
-        facts.roles.sentinels.iter().filter(|other| {
-            other.server.id.workload.namespace == beside.server.id.workload.namespace
-        });
-    let all = voters.map(|sentinel| sentinel.server.replicas).sum::<Option<u64>>()?;
-    if all < 3 || monitor.quorum.map(u64::from) != Some(all) {
+fn explain_quorum_above_total(
+    facts: &Facts<'_>,
+    sentinel: &Sentinel,
+    total: u64,
+) -> Option<Explanation> {
+    let monitor = sentinel.monitors.iter().max_by_key(|monitor| monitor.quorum)?;
+    let quorum = u64::from(monitor.quorum?);
+    if quorum <= total {
         return None;
     }
 
     let why = format!(
-        "no failover would begin while the master's pod is gone: the quorum is {all} of {all} \
-         Sentinels, and one is in that pod"
+        "a failover may never begin: the quorum is {quorum} and the number of Sentinels is {total}"
     );
-    Some(
-        Explanation::new(&beside.server, why)
-            .at(monitor.place.clone())
-            .fix(format!("Set the quorum to {}.", all / 2 + 1)),
-    )
+    let fix = if total < MIN_SENTINELS {
+        format!("{} If you need no failover, set the quorum to {total}.", RULE.fix)
+    } else {
+        format!("Set the quorum to {}.", majority_of(total))
+    };
+    let source = facts.scale_source(&sentinel.server);
+    Some(Explanation::new(&sentinel.server, why).at(monitor.place.clone()).fails(source).fix(fix))
 }
 
+/// Warns if the quorum needs every Sentinel, although one is lost with the master's pod. Fewer than
+/// three Sentinels are reported by `too-few-sentinels`.
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let workload = &facts.redis.server.id.workload;
+    let sidecar =
+        facts.sentinels().into_iter().find(|sentinel| sentinel.server.id.workload == *workload)?;
+    let monitor = sidecar.monitors.first()?;
+
+    // The Sentinels in the pods of another workload may watch the same master.
+    let sentinels = facts.roles.sentinels.iter();
+    let voters = sentinels.filter(|other| other.server.id.workload.namespace == workload.namespace);
+    let total = count_pods(voters)?;
+    if total < MIN_SENTINELS || monitor.quorum.map(u64::from) != Some(total) {
+        return None;
+    }
+
+    let why = format!(
+        "no failover would begin while the master's pod is gone: the quorum is {total} of {total} \
+         Sentinels, and one is in that pod"
+    );
+    let fix = format!("Set the quorum to {}.", majority_of(total));
+    Some(Explanation::new(&sidecar.server, why).at(monitor.place.clone()).fix(fix))
+}
+
+/// Scales a single Sentinel workload up to three pods, and lowers each quorum to the majority.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
     let sentinels = facts.sentinels();
-    let all = sentinels.iter().map(|sentinel| sentinel.server.replicas).sum::<Option<u64>>()?;
+    let total = count_pods(sentinels.iter().copied())?;
     let mut edits = Vec::new();
-    if let ([only], ..3) = (&sentinels[..], all) {
-        edits.push(Edit::set(facts.set.get(&only.server.id.workload)?, "/spec/replicas", 3));
+
+    if let [only] = sentinels.as_slice()
+        && total < MIN_SENTINELS
+    {
+        let workload = facts.set.get(&only.server.id.workload)?;
+        edits.push(Edit::set(workload, "/spec/replicas", MIN_SENTINELS));
     }
-    let majority = all.max(3) / 2 + 1;
+
+    let majority = majority_of(total.max(MIN_SENTINELS));
     for monitor in sentinels.iter().flat_map(|sentinel| &sentinel.monitors) {
-        let (port, quorum) = (monitor.port?, monitor.quorum?);
-        edits.extend((u64::from(quorum) > majority).then(|| {
-            Edit::replace(
-                &monitor.place,
-                "monitor",
-                &format!(" {port} {quorum}"),
-                format!(" {port} {majority}"),
-            )
-        }));
+        let port = monitor.port?;
+        let quorum = monitor.quorum?;
+        if u64::from(quorum) > majority {
+            let old_text = format!(" {port} {quorum}");
+            let new_text = format!(" {port} {majority}");
+            edits.push(Edit::replace(&monitor.place, "monitor", &old_text, new_text));
+        }
     }
     Some(edits)
 }

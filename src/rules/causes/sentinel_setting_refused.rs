@@ -1,8 +1,11 @@
-//! A `sentinel` line has a wrong option, master name or value.
+//! Rule: a `sentinel` line has a wrong option, master name or value, so Sentinel does not start.
+//!
+//! Start scripts often fill in parts of the config. A mistake is reported only if the wrong words
+//! are written literally in the manifests, so that no script can correct them.
 
 use crate::{
     manifest::{
-        Edit, Source,
+        Edit, Place, Source,
         roles::{Server, Setting},
     },
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation},
@@ -55,177 +58,261 @@ const FORMS: [(&str, &str); 24] = [
     ("announce-hostnames", "yes|no"),
 ];
 
-/// What is wrong with a line.
-enum Fault<'a> {
-    /// With the option that was meant.
-    Option(Option<&'static str>),
-    Arguments(&'static str),
-    /// What the value must be.
-    Value(&'static str),
-    /// With the only master that is monitored.
-    Master(Option<&'a str>),
+/// An unknown option within this edit distance of a known one counts as a typo.
+const MAX_TYPO_DISTANCE: usize = 2;
+const SENTINEL_ID_LENGTH: usize = 40;
+
+/// The reason why Sentinel refuses a line.
+enum LineMistake<'a> {
+    /// `intended` is a known option with a similar name.
+    UnknownOption { intended: Option<&'static str> },
+    /// `form` lists the arguments that the option takes.
+    ArgumentCount { form: &'static str },
+    /// `expected` describes a valid value.
+    InvalidValue { expected: &'static str },
+    /// `intended` is the monitored master, if there is exactly one.
+    UnknownMaster { intended: Option<&'a str> },
 }
 
+/// A `sentinel` line that keeps a Sentinel from starting.
+struct RefusedSetting<'a> {
+    server: &'a Server,
+    /// Its values are the words after `sentinel`: the option, then the option's arguments.
+    setting: &'a Setting,
+    mistake: LineMistake<'a>,
+}
+
+impl RefusedSetting<'_> {
+    fn option(&self) -> &str {
+        &self.setting.values[0]
+    }
+
+    /// Returns the master's name. Only for an option whose first argument is one.
+    fn master_name(&self) -> &str {
+        &self.setting.values[1]
+    }
+
+    /// Describes the mistake, without quoting an argument that may be a password.
+    fn reason(&self) -> String {
+        let option = self.option();
+        match self.mistake {
+            LineMistake::UnknownOption { .. } => format!("it has no option {option}"),
+            LineMistake::ArgumentCount { .. } => {
+                format!("{option} has the wrong number of arguments")
+            }
+            LineMistake::InvalidValue { expected } => format!("{option} needs {expected}"),
+            LineMistake::UnknownMaster { .. } => {
+                let may_be_password = option.eq_ignore_ascii_case("auth-pass");
+                let name = if may_be_password { "another name" } else { self.master_name() };
+                format!("{option} is set for {name}, and it monitors no such master")
+            }
+        }
+    }
+
+    fn advice(&self) -> String {
+        let option = self.option();
+        match self.mistake {
+            LineMistake::UnknownOption { intended: Some(name) } => format!("Correct it to {name}."),
+            LineMistake::UnknownOption { intended: None } => "Remove the line.".to_owned(),
+            LineMistake::ArgumentCount { form } => {
+                format!("Give {option} exactly these, and no comment: {form}.")
+            }
+            LineMistake::InvalidValue { expected } => format!("Give {option} {expected}."),
+            LineMistake::UnknownMaster { intended: Some(name) } => {
+                format!("Name the monitored master, {name}.")
+            }
+            LineMistake::UnknownMaster { intended: None } => RULE.fix.to_owned(),
+        }
+    }
+}
+
+/// Explains a crash, if the log shows that Sentinel refused the line with the mistake.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let (_, setting, fault) = refused(context.facts)?;
-    let logged = super::container_does_not_start::refused(
-        context,
-        &format!("sentinel {}", setting.values[0]),
-    )?;
-    Some(logged.at(setting.place.clone()).fix(describe(setting, &fault).1))
+    let refused = find_refused_setting(context.facts)?;
+    let line_start = format!("sentinel {}", refused.option());
+    let crash = super::container_does_not_start::refused(context, &line_start)?;
+    Some(crash.at(refused.setting.place.clone()).fix(refused.advice()))
 }
 
+/// Warns about the first line that Sentinel would refuse.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (server, setting, fault) = refused(facts)?;
-    let (why, fix) = describe(setting, &fault);
-    let is_read = Source::written_if(
-        server.id.image.is_official() && !is_rewritten(facts, server),
+    let refused = find_refused_setting(facts)?;
+    let server = refused.server;
+
+    let line_source = Source::written_if(
+        server.id.image.is_official() && !may_rewrite_config(facts, server),
         "Sentinel gets the line as it is written",
     );
-    let is_known = Source::written_if(
-        !matches!(fault, Fault::Option(None)),
+    let version_source = Source::written_if(
+        !matches!(refused.mistake, LineMistake::UnknownOption { intended: None }),
         "this version has only the options of Sentinel 7",
     );
-    Some(
-        Explanation::new(server, format!("Sentinel would not start: {why}"))
-            .at(setting.place.clone())
-            .fix(fix)
-            .fails(is_read.max(is_known)),
-    )
+
+    let why = format!("Sentinel would not start: {}", refused.reason());
+    let explanation = Explanation::new(server, why).at(refused.setting.place.clone());
+    Some(explanation.fix(refused.advice()).fails(line_source.max(version_source)))
 }
 
+/// Corrects a misspelt option or master name, if the intended one is known.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let (_, Setting { values, place, .. }, fault) = refused(facts)?;
-    match fault {
-        Fault::Option(meant) => Some(vec![Edit::replace(place, "", &values[0], meant?)]),
-        Fault::Master(meant) => Some(vec![Edit::replace(place, &values[0], &values[1], meant?)]),
-        Fault::Arguments(_) | Fault::Value(_) => None,
-    }
+    let refused = find_refused_setting(facts)?;
+    let place = &refused.setting.place;
+    let edit = match refused.mistake {
+        LineMistake::UnknownOption { intended } => {
+            Edit::replace(place, "", refused.option(), intended?)
+        }
+        LineMistake::UnknownMaster { intended } => {
+            Edit::replace(place, refused.option(), refused.master_name(), intended?)
+        }
+        LineMistake::ArgumentCount { .. } | LineMistake::InvalidValue { .. } => return None,
+    };
+    Some(vec![edit])
 }
 
-/// The reason and the fix. They quote no argument that may be a password.
-fn describe(setting: &Setting, fault: &Fault<'_>) -> (String, String) {
-    let option = &setting.values[0];
-    match fault {
-        Fault::Option(meant) => (
-            format!("it has no option {option}"),
-            meant.map_or_else(
-                || "Remove the line.".into(),
-                |meant| format!("Correct it to {meant}."),
-            ),
-        ),
-        Fault::Arguments(form) => (
-            format!("{option} has the wrong number of arguments"),
-            format!("Give {option} exactly these, and no comment: {form}."),
-        ),
-        Fault::Value(wanted) => {
-            (format!("{option} needs {wanted}"), format!("Give {option} {wanted}."))
-        }
-        Fault::Master(meant) => {
-            let name = if option.eq_ignore_ascii_case("auth-pass") {
-                "another name"
-            } else {
-                &setting.values[1]
-            };
-            let fix = meant.map_or_else(
-                || RULE.fix.into(),
-                |meant| format!("Name the monitored master, {meant}."),
-            );
-            (format!("{option} is set for {name}, and it monitors no such master"), fix)
-        }
-    }
-}
-
-fn is_rewritten(facts: &Facts<'_>, server: &Server) -> bool {
+fn may_rewrite_config(facts: &Facts<'_>, server: &Server) -> bool {
     facts.may_run(server, |command| ["sed", "awk", "perl"].contains(&command.program()))
 }
 
-/// The first line that is wrong whatever a script fills in.
-fn refused<'a>(facts: &Facts<'a>) -> Option<(&'a Server, &'a Setting, Fault<'a>)> {
-    facts.sentinels().into_iter().find_map(|sentinel| {
-        let (server, settings) = (&sentinel.server, sentinel.server.config.settings("sentinel"));
-        let (lines, is_rewritten) = (facts.lines(server), is_rewritten(facts, server));
-        let is_placeholder = |letter: char| {
-            "${`".contains(letter)
-                || is_rewritten && (letter.is_uppercase() || "_<%@".contains(letter))
-        };
-        // A variable may also stand for no word, or for several.
-        let is_literal = |words: &[String], is_whole: bool| {
-            let text = format!("sentinel {}", words.join(" "));
-            let has_it = |line: &str| {
-                line.split_whitespace()
-                    .collect::<Vec<_>>()
-                    .join(" ")
-                    .to_lowercase()
-                    .contains(&text.to_lowercase())
-            };
-            !text.contains(is_placeholder)
-                && lines
-                    .iter()
-                    .any(|(line, _)| has_it(line) && !(is_whole && line.contains(['$', '`'])))
-        };
-        let monitors: Vec<&[String]> = settings
-            .iter()
-            .filter_map(|line| line.values.get(..2))
-            .filter(|words| words[0].eq_ignore_ascii_case("monitor"))
-            .collect();
-        let mut masters: Vec<&str> = monitors.iter().map(|words| words[1].as_str()).collect();
-        masters.dedup();
-        let is_monitor_hidden = |line: String| {
-            line.split_once("sentinel monitor ").is_some_and(|(_, rest)| {
-                !masters.iter().any(|name| rest.trim_start().starts_with(name))
-            })
-        };
-        let knows_masters = !server.config.has_unknown_lines()
-            && monitors.iter().all(|words| is_literal(words, false))
-            && !facts
-                .scripts(server)
-                .iter()
-                .flat_map(|script| script.lines_with("sentinel monitor"))
-                .any(is_monitor_hidden);
-        settings.iter().find_map(|setting| {
-            let fault = fault(&setting.values, &masters).filter(|fault| match fault {
-                Fault::Option(_) => is_literal(&setting.values[..1], false),
-                Fault::Master(_) => knows_masters && is_literal(&setting.values[..2], false),
-                Fault::Arguments(_) | Fault::Value(_) => is_literal(&setting.values, true),
-            })?;
-            Some((server, setting, fault))
-        })
-    })
+/// Returns the first line of any Sentinel that is wrong regardless of what a script fills in.
+fn find_refused_setting<'a>(facts: &Facts<'a>) -> Option<RefusedSetting<'a>> {
+    facts.sentinels().into_iter().find_map(|sentinel| find_in_server(facts, &sentinel.server))
 }
 
-fn fault<'a>(words: &[String], masters: &[&'a str]) -> Option<Fault<'a>> {
+fn find_in_server<'a>(facts: &Facts<'_>, server: &'a Server) -> Option<RefusedSetting<'a>> {
+    let settings = server.config.settings("sentinel");
+    let source = SourceLines::new(facts, server);
+
+    // The words `monitor NAME` of each `sentinel monitor` line.
+    let monitors: Vec<&[String]> = settings
+        .iter()
+        .filter_map(|setting| setting.values.get(..2))
+        .filter(|words| words[0].eq_ignore_ascii_case("monitor"))
+        .collect();
+    let mut masters: Vec<&str> = monitors.iter().map(|words| words[1].as_str()).collect();
+    masters.dedup();
+    let knows_all_masters = !server.config.has_unknown_lines()
+        && monitors.iter().all(|words| source.has_literal_words(words))
+        && !may_monitor_other_master(facts, server, &masters);
+
+    for setting in settings {
+        let words = &setting.values;
+        let Some(mistake) = find_mistake(words, &masters) else { continue };
+        let is_certain = match mistake {
+            LineMistake::UnknownOption { .. } => source.has_literal_words(&words[..1]),
+            LineMistake::UnknownMaster { .. } => {
+                knows_all_masters && source.has_literal_words(&words[..2])
+            }
+            LineMistake::ArgumentCount { .. } | LineMistake::InvalidValue { .. } => {
+                source.has_literal_line(words)
+            }
+        };
+        if is_certain {
+            return Some(RefusedSetting { server, setting, mistake });
+        }
+    }
+    None
+}
+
+/// Whether a script or mounted file has a `sentinel monitor` line for a master not in `masters`.
+fn may_monitor_other_master(facts: &Facts<'_>, server: &Server, masters: &[&str]) -> bool {
+    let scripts = facts.scripts(server);
+    for line in scripts.iter().flat_map(|script| script.lines_with("sentinel monitor")) {
+        if let Some((_, arguments)) = line.split_once("sentinel monitor ")
+            && !masters.iter().any(|name| arguments.trim_start().starts_with(name))
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// The commands and mounted files of a Sentinel as they are written, before variables are expanded.
+struct SourceLines {
+    lines: Vec<(String, Place)>,
+    /// A program such as `sed` may replace placeholders like `__NAME__`.
+    may_be_rewritten: bool,
+}
+
+impl SourceLines {
+    fn new(facts: &Facts<'_>, server: &Server) -> Self {
+        Self { lines: facts.lines(server), may_be_rewritten: may_rewrite_config(facts, server) }
+    }
+
+    /// Whether `sentinel WORDS…` is written literally.
+    fn has_literal_words(&self, words: &[String]) -> bool {
+        !self.literal_matches(words).is_empty()
+    }
+
+    /// Whether `sentinel WORDS…` is written literally in a line without variables. A variable may
+    /// stand for no word or for several, which changes the arguments.
+    fn has_literal_line(&self, words: &[String]) -> bool {
+        self.literal_matches(words).iter().any(|line| !line.contains(['$', '`']))
+    }
+
+    /// Returns the lines with `sentinel WORDS…`, or none if one of the words may be a placeholder.
+    fn literal_matches(&self, words: &[String]) -> Vec<&str> {
+        let text = format!("sentinel {}", words.join(" "));
+        if text.chars().any(|c| self.may_mark_placeholder(c)) {
+            return Vec::new();
+        }
+
+        let text = text.to_lowercase();
+        let lines = self.lines.iter().map(|(line, _)| line.as_str());
+        lines.filter(|line| normalize(line).contains(&text)).collect()
+    }
+
+    fn may_mark_placeholder(&self, c: char) -> bool {
+        let is_shell_syntax = "${`".contains(c);
+        let is_template_syntax = c.is_uppercase() || "_<%@".contains(c);
+        is_shell_syntax || (self.may_be_rewritten && is_template_syntax)
+    }
+}
+
+/// Returns the line in lower case, with single spaces between its words.
+fn normalize(line: &str) -> String {
+    line.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase()
+}
+
+/// Validates the words after `sentinel`. `masters` are the names of the monitored masters.
+fn find_mistake<'a>(words: &[String], masters: &[&'a str]) -> Option<LineMistake<'a>> {
     let (option, arguments) = words.split_first()?;
-    // Valkey takes both words.
+    // Valkey accepts both "primary" and "master".
     let option = option.to_lowercase().replace("primary", "master");
     let Some((_, form)) = FORMS.into_iter().find(|(name, _)| *name == option) else {
-        return Some(Fault::Option(
-            FORMS
-                .into_iter()
-                .map(|(name, _)| name)
-                .find(|name| strsim::damerau_levenshtein(name, &option) <= 2),
-        ));
+        let intended = FORMS
+            .into_iter()
+            .map(|(name, _)| name)
+            .find(|name| strsim::damerau_levenshtein(name, &option) <= MAX_TYPO_DISTANCE);
+        return Some(LineMistake::UnknownOption { intended });
     };
-    let most = form.split(' ').count();
-    if !(most - form.matches('[').count()..=most).contains(&arguments.len()) {
-        return Some(Fault::Arguments(form));
+
+    // An argument in brackets is optional.
+    let max_arguments = form.split(' ').count();
+    let min_arguments = max_arguments - form.matches('[').count();
+    if !(min_arguments..=max_arguments).contains(&arguments.len()) {
+        return Some(LineMistake::ArgumentCount { form });
     }
-    // Sentinel reads the leading digits of a number.
-    let is_positive = |value: &str| {
-        value.trim_start_matches(['+', '0']).starts_with(|letter: char| letter.is_ascii_digit())
+
+    form.split(' ').zip(arguments).find_map(|(kind, value)| check_argument(kind, value, masters))
+}
+
+/// Validates one argument. `kind` is its word in [`FORMS`].
+fn check_argument<'a>(kind: &str, value: &str, masters: &[&'a str]) -> Option<LineMistake<'a>> {
+    let expected = match kind {
+        "MASTER" if !masters.contains(&value) => {
+            let intended = if let [only] = masters { Some(*only) } else { None };
+            return Some(LineMistake::UnknownMaster { intended });
+        }
+        "QUORUM" if !is_positive(value) => "a quorum of at least 1",
+        "MILLISECONDS" if !is_positive(value) => "a positive number of milliseconds",
+        "ID" if value.len() != SENTINEL_ID_LENGTH => "an id of 40 characters",
+        "yes|no" if !["yes", "no"].contains(&value.to_lowercase().as_str()) => "yes or no",
+        _ => return None,
     };
-    form.split(' ').zip(arguments).find_map(|(kind, value)| match kind {
-        "MASTER" if !masters.contains(&value.as_str()) => {
-            Some(Fault::Master(masters.first().copied().filter(|_| masters.len() == 1)))
-        }
-        "QUORUM" if !is_positive(value) => Some(Fault::Value("a quorum of at least 1")),
-        "MILLISECONDS" if !is_positive(value) => {
-            Some(Fault::Value("a positive number of milliseconds"))
-        }
-        "ID" if value.len() != 40 => Some(Fault::Value("an id of 40 characters")),
-        "yes|no" if !["yes", "no"].contains(&value.to_lowercase().as_str()) => {
-            Some(Fault::Value("yes or no"))
-        }
-        _ => None,
-    })
+    Some(LineMistake::InvalidValue { expected })
+}
+
+/// Whether Sentinel reads the value as a positive number. It reads only the leading digits.
+fn is_positive(value: &str) -> bool {
+    value.trim_start_matches(['+', '0']).starts_with(|c: char| c.is_ascii_digit())
 }

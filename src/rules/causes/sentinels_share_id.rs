@@ -1,4 +1,4 @@
-//! Several Sentinels have one id.
+//! Rule: several Sentinels have the same id, so they ignore each other.
 
 use crate::{
     manifest::{
@@ -6,7 +6,10 @@ use crate::{
         roles::{Command, Server, has_words},
     },
     rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs},
-    survival::{view::ProblemKind, wordings::Logged},
+    survival::{
+        view::{Member, ProblemKind},
+        wordings::Logged,
+    },
     verdicts::finding::Finding,
 };
 
@@ -30,75 +33,107 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// The number of hexadecimal digits in a Sentinel's id.
+const ID_LENGTH: usize = 40;
+
+/// Explains a problem of a Sentinel, if another Sentinel has logged the same id.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let member = if context.is(&[ProblemKind::SentinelWithoutPeers]) {
-        context.member()?
-    } else {
-        // They may have failed over one against the other before any fault, which makes this the
-        // first symptom.
-        context.problem_of(&[ProblemKind::SentinelWithoutMaster, ProblemKind::ReplicaNotSynced])?;
-        context
-            .monitors()
-            .find(|(_, monitor)| {
-                !monitor.is_on_loopback() && context.view().names_a_replica(monitor)
-            })?
-            .0
-    };
-    let ids = || {
-        context
-            .observation
-            .logs
-            .iter()
-            .filter_map(|log| Some((&log.pod, log.find(Logged::SentinelId)?)))
-    };
-    let (_, line) = ids().rfind(|(pod, _)| **pod == member.pod)?;
-    // A pod that is gone may have left its config file to this one.
-    let is_other = |pod: &str| {
-        pod != member.pod && context.view().sentinels().any(|(other, _)| other.pod == pod)
-    };
-    ids().find(|(pod, other)| is_other(pod) && logs::message(other) == logs::message(line))?;
-    let server = context.facts.server_of(member);
-    let explanation =
-        Explanation::new(server, "the Sentinels have the same id, so they do not see each other");
-    Some(explanation.at(context.facts.mention(server, &["myid"])).quote(line))
+    let sentinel = affected_sentinel(context)?;
+    let newest_first = context.observation.logs.iter().rev();
+    let id_line = newest_first
+        .filter(|log| log.pod == sentinel.pod)
+        .find_map(|log| log.find(Logged::SentinelId))?;
+    if !peer_logged_same_id(context, sentinel, id_line) {
+        return None;
+    }
+
+    let server = context.facts.server_of(sentinel);
+    let why = "the Sentinels have the same id, so they do not see each other";
+    Some(Explanation::new(server, why).at(context.facts.mention(server, &["myid"])).quote(id_line))
 }
 
+/// Returns the Sentinel that misses its peers, or one that reports a replica as the master.
+fn affected_sentinel<'a>(context: &Context<'a>) -> Option<&'a Member> {
+    if context.is(&[ProblemKind::SentinelWithoutPeers]) {
+        return context.member();
+    }
+
+    // The Sentinels may have run competing failovers before any fault. One of these problems is
+    // then the first symptom.
+    if !context.is(&[ProblemKind::SentinelWithoutMaster, ProblemKind::ReplicaNotSynced]) {
+        return None;
+    }
+    let (sentinel, _) = context.monitors().find(|(_, monitor)| {
+        !monitor.is_on_loopback() && context.view().names_a_replica(monitor)
+    })?;
+    Some(sentinel)
+}
+
+/// Whether a running Sentinel in another pod has logged the id in `id_line`.
+fn peer_logged_same_id(context: &Context<'_>, sentinel: &Member, id_line: &str) -> bool {
+    for log in &context.observation.logs {
+        let Some(other_id_line) = log.find(Logged::SentinelId) else { continue };
+
+        // A pod that is gone does not count: it may have left its config file to this Sentinel.
+        let is_running_peer = log.pod != sentinel.pod
+            && context.view().sentinels().any(|(peer, _)| peer.pod == log.pod);
+        if is_running_peer && logs::message(other_id_line) == logs::message(id_line) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Warns if all pods of a Sentinel workload get the same `sentinel myid`.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let (server, place) = fixed_id(facts)?;
+    let (server, place) = find_shared_id(facts)?;
     let why = "the Sentinels would not see each other: `sentinel myid` gives all the same id";
     Some(Explanation::new(server, why).at(place).fails(Facts::image_source(server)))
 }
 
+/// Removes the `sentinel myid` line.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    Some(vec![Edit::Remove { place: fixed_id(facts)?.1 }])
+    let (_, place) = find_shared_id(facts)?;
+    Some(vec![Edit::Remove { place }])
 }
 
-/// Sentinels of one workload whose id is written out, and not replaced by a script.
-fn fixed_id<'a>(facts: &Facts<'a>) -> Option<(&'a Server, Place)> {
-    facts
-        .sentinels()
-        .into_iter()
-        .map(|sentinel| &sentinel.server)
-        .filter(|server| server.replicas != Some(1))
-        .find_map(|server| {
-            let setting = Facts::sentinel_setting(server, "myid")?;
-            let id = setting
-                .values
-                .get(1)
-                .filter(|id| id.len() == 40 && id.chars().all(|digit| digit.is_ascii_hexdigit()))?;
-            let may_change = facts.may_run(server, |command| {
-                command.place.line != setting.place.line && edits_id(command, id)
-            });
-            let is_one_of_several = facts
-                .scripts(server)
-                .iter()
-                .flat_map(|script| script.lines_with("myid"))
-                .any(|line| !has_words(&line, id));
-            (!may_change && !is_one_of_several).then(|| (server, setting.place.clone()))
-        })
+/// Returns the first Sentinel workload whose pods share an id, and the location of that id.
+fn find_shared_id<'a>(facts: &Facts<'a>) -> Option<(&'a Server, Place)> {
+    for sentinel in facts.sentinels() {
+        let server = &sentinel.server;
+        if server.replicas != Some(1)
+            && let Some(place) = place_of_fixed_id(facts, server)
+        {
+            return Some((server, place));
+        }
+    }
+    None
 }
 
-fn edits_id(command: &Command, id: &str) -> bool {
+/// Returns the location of a literal `sentinel myid`, unless a script may replace the id.
+fn place_of_fixed_id(facts: &Facts<'_>, server: &Server) -> Option<Place> {
+    let setting = Facts::sentinel_setting(server, "myid")?;
+    let id = setting.values.get(1)?;
+    let is_literal = id.len() == ID_LENGTH && id.chars().all(|digit| digit.is_ascii_hexdigit());
+    if !is_literal {
+        return None;
+    }
+
+    let may_be_edited = facts.may_run(server, |command| {
+        command.place.line != setting.place.line && may_edit_id(command, id)
+    });
+    let has_other_ids = facts
+        .scripts(server)
+        .iter()
+        .flat_map(|script| script.lines_with("myid"))
+        .any(|line| !has_words(&line, id));
+    if may_be_edited || has_other_ids {
+        return None;
+    }
+    Some(setting.place.clone())
+}
+
+fn may_edit_id(command: &Command, id: &str) -> bool {
     command
         .arguments()
         .iter()

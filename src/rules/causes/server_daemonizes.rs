@@ -1,4 +1,4 @@
-//! A server goes to the background, which ends its container.
+//! Rule: `daemonize yes` puts Redis or Sentinel in the background, which ends its container.
 
 use crate::{
     base::products,
@@ -22,45 +22,45 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a container that crash-loops with exit code 0.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let crash = context.crash()?;
-    let has_no_error = matches!(context.member()?.last_exit, Some((_, 0)));
-    if !has_no_error || !context.server().config.is_on("daemonize", false) {
+    let exited_with_zero = matches!(context.member()?.last_exit, Some((_, 0)));
+    if !exited_with_zero || !context.server().config.is_on("daemonize", false) {
         return None;
     }
 
-    let explanation = context
-        .explain("the container exits at once: `daemonize yes` puts its server in the background");
-    Some(Explanation {
-        evidence: vec![crash.text.clone()],
-        ..explanation.at(context.setting("daemonize"))
-    })
+    let why = "the container exits at once: `daemonize yes` puts its server in the background";
+    let explanation = context.explain(why).at(context.setting("daemonize"));
+    Some(Explanation { evidence: vec![crash.text.clone()], ..explanation })
 }
 
+/// Warns if a server daemonizes, and nothing else keeps its container alive.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let server =
         facts.own_servers().find(|server| daemonizes(server) && is_last_command(facts, server))?;
+
     let why = "the container would exit at once: `daemonize yes` puts its server in the background";
-    Some(
-        Explanation::new(server, why)
-            .at(Facts::setting(server, "daemonize"))
-            .fails(Facts::image_source(server)),
-    )
+    let place = Facts::setting(server, "daemonize");
+    Some(Explanation::new(server, why).at(place).fails(Facts::image_source(server)))
 }
 
-/// The images of vendors override the setting.
+/// Whether the server certainly runs with `daemonize yes`. Vendors' images override the setting, so
+/// only the official image counts.
 fn daemonizes(server: &Server) -> bool {
     server.id.image.is_official()
         && server.config.is_on("daemonize", false)
         && server.config.unknown("daemonize").is_none()
 }
 
-/// A script may go on, and keep the container alive.
+/// Whether the container's last command starts its only server. A script that continues afterwards
+/// may keep the container alive.
 fn is_last_command(facts: &Facts<'_>, server: &Server) -> bool {
     let scripts = facts.scripts(server);
     let Some(last) = scripts.last().and_then(|script| script.start.last()) else { return false };
-    server.starts.len() == 1
-        && ["-server", "-sentinel"]
-            .iter()
-            .any(|suffix| products::is_redis_with(last.program(), suffix))
+
+    let starts_server = ["-server", "-sentinel"]
+        .iter()
+        .any(|suffix| products::is_redis_with(last.program(), suffix));
+    server.starts.len() == 1 && starts_server
 }

@@ -1,4 +1,4 @@
-//! A Service leads writers to replicas.
+//! Rule: a Service selects both the master and its replicas, so some writes get `READONLY`.
 
 use crate::{
     manifest::{
@@ -29,61 +29,75 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Endings of the names of variables that identify a pod.
+const POD_NAME_VARIABLES: [&str; 4] = ["HOSTNAME", "ORDINAL", "POD_NAME", "POD_INDEX"];
+
+/// Explains writes that got `READONLY` through a Service.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let (name, application) = if let SymptomKind::ReadOnlyService { sample } = context.symptom.kind
-    {
+    if let SymptomKind::ReadOnlyService { sample } = context.symptom.kind {
         let sample = context.observation.services.get(sample)?;
-        (sample.service.as_str(), sample.application.as_deref())
-    } else {
-        context.refusal("READONLY")?;
-        (context.observation.route.service()?, None)
-    };
+        return explain_refused_writes(context, &sample.service, sample.application.as_deref());
+    }
+
+    // Otherwise the symptom must be that the run's own writes got this error.
+    context.refusal("READONLY")?;
+    explain_refused_writes(context, context.observation.route.service()?, None)
+}
+
+/// Blames the Service's selector. `application` is the workload that writes through it, if known.
+fn explain_refused_writes(
+    context: &Context<'_>,
+    service_name: &str,
+    application: Option<&str>,
+) -> Option<Explanation> {
+    let service = context.facts.service(service_name)?;
     let why = format!(
-        "Service {name} leads to replicas, which answer the writes of {} with READONLY",
+        "Service {service_name} leads to replicas, which answer the writes of {} with READONLY",
         application.unwrap_or("its clients")
     );
-    Some(
-        context
-            .explain(why)
-            .about(context.facts.service(name)?, "/spec/selector")
-            .roles(context.view()),
-    )
+    Some(context.explain(why).about(service, "/spec/selector").roles(context.view()))
 }
 
-/// The Services for writers that lead to both the master and its replicas.
-fn mixed<'a>(facts: &Facts<'a>) -> impl Iterator<Item = &'a ServicePort> + use<'a> {
-    let is_mixed = facts.pods() > 1
-        && facts.redis.replicates
-        && facts.may_run(&facts.redis.server, reads_pod_name);
-    facts
-        .redis
-        .server
-        .services
-        .iter()
-        .filter(move |service| is_mixed && !service.headless && !is_for_readers(&service.key.name))
+/// Warns about a Service that selects replicas. With Sentinels, only if a client uses the Service.
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let service = mixed_services(facts)
+        .into_iter()
+        .find(|service| !facts.is_watched() || has_client(facts, service))?;
+    explain_mixed_service(facts, service)
 }
 
-/// Whether a command can tell the first pod from the others.
-pub(super) fn reads_pod_name(command: &Command) -> bool {
-    let is_of_pod = |name: &String| {
-        ["HOSTNAME", "ORDINAL", "POD_NAME", "POD_INDEX"]
-            .iter()
-            .any(|end| name.to_uppercase().ends_with(end))
-    };
-    command.program() == "hostname"
-        || command.has_argument("/etc/hostname")
-        || command.variables.iter().any(is_of_pod)
+fn has_client(facts: &Facts<'_>, service: &ServicePort) -> bool {
+    let mut addresses = facts.roles.clients.iter().flat_map(|client| &client.addresses);
+    addresses.any(|address| address.service.name == service.key.name)
 }
 
-fn is_for_readers(service: &str) -> bool {
-    let mut words = service.split('-').map(|word| word.trim_end_matches('s'));
-    words.any(|word| {
-        ["read", "reader", "ro"].contains(&word)
-            || ["readonly", "replica", "slave"].iter().any(|end| word.ends_with(end))
-    })
+/// Warns if clients outside the manifests probably use the Service instead of the Sentinels.
+///
+/// A run misses this, because it asks the Sentinels if the manifests have no client.
+fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+    if let Some(service) = mixed_services(facts).first()
+        && clients_may_bypass_sentinels(facts)
+        && let Some(explanation) = explain_mixed_service(facts, service)
+    {
+        let source = Source::inferred("clients write through it and do not ask the Sentinels");
+        return vec![explanation.rests_on(source)];
+    }
+    Vec::new()
 }
 
-fn explain(facts: &Facts<'_>, service: &ServicePort) -> Option<Explanation> {
+/// Whether there are Sentinels, all their Services are headless, and the manifests have neither a
+/// client nor a proxy.
+fn clients_may_bypass_sentinels(facts: &Facts<'_>) -> bool {
+    let sentinels = facts.sentinels();
+    let mut services = sentinels.iter().flat_map(|sentinel| &sentinel.server.services);
+    if sentinels.is_empty() || services.any(|service| !service.headless) {
+        return false;
+    }
+
+    facts.usage.connections.is_empty() && facts.roles.proxies(facts.set).is_empty()
+}
+
+fn explain_mixed_service(facts: &Facts<'_>, service: &ServicePort) -> Option<Explanation> {
     let why = format!(
         "Service {} selects the master and its replicas, which would answer writes with READONLY",
         service.key.name
@@ -91,49 +105,53 @@ fn explain(facts: &Facts<'_>, service: &ServicePort) -> Option<Explanation> {
     Some(facts.warn(why).about(facts.set.get(&service.key)?, "/spec/selector"))
 }
 
-fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_used = |name: &String| {
-        facts
-            .roles
-            .clients
-            .iter()
-            .flat_map(|client| &client.addresses)
-            .any(|address| address.service.name == *name)
-    };
-    explain(facts, mixed(facts).find(|service| !facts.is_watched() || is_used(&service.key.name))?)
+/// Returns the Services for writers that lead to both the master and its replicas.
+fn mixed_services<'a>(facts: &Facts<'a>) -> Vec<&'a ServicePort> {
+    let server = &facts.redis.server;
+    let has_both_roles =
+        facts.pods() > 1 && facts.redis.replicates && facts.may_run(server, reads_pod_name);
+    if !has_both_roles {
+        return Vec::new();
+    }
+
+    let services = server.services.iter();
+    services.filter(|service| !service.headless && !is_for_readers(&service.key.name)).collect()
 }
 
-/// Without a client in the files, a run asks the Sentinels. Clients may not, if only Redis has a
-/// Service with an address.
-fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
-    let is_only_way = |_: &&ServicePort| {
-        let sentinels = facts.sentinels();
-        let mut services = sentinels.iter().flat_map(|sentinel| &sentinel.server.services);
-        !sentinels.is_empty()
-            && services.all(|service| service.headless)
-            && facts.usage.connections.is_empty()
-            && facts.roles.proxies(facts.set).is_empty()
-    };
-    let explanation =
-        mixed(facts).next().filter(is_only_way).and_then(|service| explain(facts, service));
-    Vec::from_iter(explanation.map(|found| {
-        found.rests_on(Source::inferred("clients write through it and do not ask the Sentinels"))
-    }))
+/// Whether a command reads the pod's name or ordinal, with which a script can choose the pod's
+/// role.
+pub(super) fn reads_pod_name(command: &Command) -> bool {
+    command.program() == "hostname"
+        || command.has_argument("/etc/hostname")
+        || command.variables.iter().any(|name| is_pod_name_variable(name))
 }
 
+fn is_pod_name_variable(name: &str) -> bool {
+    let name = name.to_uppercase();
+    POD_NAME_VARIABLES.iter().any(|ending| name.ends_with(ending))
+}
+
+/// Whether the name of a Service suggests that it is only for reads, as in `redis-replicas`.
+fn is_for_readers(service_name: &str) -> bool {
+    service_name.split('-').any(suggests_reads)
+}
+
+fn suggests_reads(word: &str) -> bool {
+    let singular = word.trim_end_matches('s');
+    ["read", "reader", "ro"].contains(&singular)
+        || ["readonly", "replica", "slave"].iter().any(|ending| singular.ends_with(ending))
+}
+
+/// Narrows the Service's selector to the first pod of the StatefulSet.
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     // With Sentinels the master moves, and no selector follows it.
-    let workload = facts
-        .object()
-        .filter(|workload| workload.kind() == "StatefulSet" && facts.roles.sentinels.is_empty())?;
-    let service = facts
-        .set
-        .all
-        .of_kind("Service")
-        .find(|service| service.key().to_string() == finding.subject)?;
-    Some(vec![Edit::set(
-        service,
-        "/spec/selector/statefulset.kubernetes.io~1pod-name",
-        format!("{}-0", workload.name()),
-    )])
+    let workload = facts.object()?;
+    if workload.kind() != "StatefulSet" || !facts.roles.sentinels.is_empty() {
+        return None;
+    }
+
+    let mut services = facts.set.all.of_kind("Service");
+    let service = services.find(|service| service.key().to_string() == finding.subject)?;
+    let first_pod = format!("{}-0", workload.name());
+    Some(vec![Edit::set(service, "/spec/selector/statefulset.kubernetes.io~1pod-name", first_pod)])
 }

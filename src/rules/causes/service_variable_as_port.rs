@@ -1,7 +1,11 @@
-//! A server takes the variable that Kubernetes sets for a Service for its port.
+//! Rule: a server takes its port from a variable such as `REDIS_PORT`, which Kubernetes sets to the
+//! URL of a Service.
 
 use crate::{
-    manifest::{Edit, Source},
+    manifest::{
+        Container, Edit, Source,
+        roles::{Command, ServicePort},
+    },
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     survival::wordings::Logged,
     verdicts::finding::Finding,
@@ -25,34 +29,40 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains a server that refused a config line with a `tcp://` URL.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let crash = super::container_does_not_start::logged(context, Logged::RefusedLine)
-        .filter(|crash| crash.why.contains("tcp://"))?;
+    let crash = super::container_does_not_start::logged(context, Logged::RefusedLine)?;
+    if !crash.why.contains("tcp://") {
+        return None;
+    }
+
     let why = "the server does not start: in place of a port it gets the address that Kubernetes \
                puts into a Service's variable";
     Some(Explanation { why: why.into(), evidence: vec![crash.why], ..crash })
 }
 
+/// Warns if `port` is a variable that Kubernetes sets for a Service of Redis.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let server = &facts.redis.server;
-    let port = server
-        .config
-        .setting("port")
-        .filter(|_| facts.value("enableServiceLinks").is_none_or(|links| links != false))?;
+    let port = server.config.setting("port")?;
+    let has_service_links = facts.value("enableServiceLinks").is_none_or(|links| links != false);
+    if !has_service_links {
+        return None;
+    }
+
     let container = facts.container(server)?;
-    let used = port.values.first()?.strip_prefix('$')?.trim_matches(['{', '}']);
-    let is_used = |variable: &String| {
-        variable == used
-            && !facts.may_run(server, |command| {
-                command.program() == "unset" && command.has_argument(variable)
-            })
-            && container.items("envFrom").next().is_none()
-            && container.items("env").all(|(_, own)| own["name"] != variable.as_str())
-    };
-    let services = server.services.iter().filter(|service| !service.headless);
-    let variable = services
-        .map(|service| format!("{}_PORT", service.key.name.to_uppercase().replace('-', "_")))
-        .find(is_used)?;
+    let variable = port.values.first()?.strip_prefix('$')?.trim_matches(['{', '}']);
+    let is_set_by_kubernetes = server
+        .services
+        .iter()
+        .any(|service| !service.headless && port_variable(service) == variable);
+    if !is_set_by_kubernetes
+        || facts.may_run(server, |command| unsets(command, variable))
+        || may_override(&container, variable)
+    {
+        return None;
+    }
+
     let why = format!(
         "Redis would refuse to start: Kubernetes sets {variable} to an address such as \
          tcp://10.0.0.1:6379"
@@ -60,11 +70,24 @@ fn check(facts: &Facts<'_>) -> Option<Explanation> {
     Some(facts.warn(why).at(port.place.clone()).fails(Source::Written))
 }
 
+/// Returns the name of the variable in which Kubernetes puts the Service's URL.
+fn port_variable(service: &ServicePort) -> String {
+    format!("{}_PORT", service.key.name.to_uppercase().replace('-', "_"))
+}
+
+fn unsets(command: &Command, variable: &str) -> bool {
+    command.program() == "unset" && command.has_argument(variable)
+}
+
+/// Whether the container may set the variable itself, in `envFrom` or `env`.
+fn may_override(container: &Container<'_>, variable: &str) -> bool {
+    container.items("envFrom").next().is_some()
+        || container.items("env").any(|(_, entry)| entry["name"] == variable)
+}
+
+/// Sets `enableServiceLinks: false` in the workload that the finding is about.
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
     let workload = facts.workload(facts.server(&finding.subject, ""))?;
-    Some(vec![Edit::set(
-        workload.object,
-        &format!("{}/enableServiceLinks", workload.pod_spec()),
-        false,
-    )])
+    let pointer = format!("{}/enableServiceLinks", workload.pod_spec());
+    Some(vec![Edit::set(workload.object, &pointer, false)])
 }

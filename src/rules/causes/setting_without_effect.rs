@@ -1,7 +1,7 @@
-//! Redis runs with another value than the manifests declare.
+//! Rule: Redis runs with a different value for a setting than the manifests declare.
 
 use crate::{
-    manifest::roles,
+    manifest::roles::{self, Server, Setting},
     rules::{Facts, Rule, explanation::Explanation},
     survival::observation::Observation,
 };
@@ -16,8 +16,8 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-/// Settings with one value, which is a keyword or a number and no secret.
-const COMPARED: &[&str] = &[
+/// The settings to compare. Each has one value, which is a keyword or a number and never a secret.
+const COMPARED_SETTINGS: &[&str] = &[
     "appendonly",
     "appendfsync",
     "maxmemory",
@@ -28,52 +28,81 @@ const COMPARED: &[&str] = &[
     "stop-writes-on-bgsave-error",
 ];
 
+/// Compares the running configuration of each master with the manifests.
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let normal = |value: &str| {
-        roles::bytes(value).map_or_else(|| value.to_lowercase(), |bytes| bytes.to_string())
-    };
-    let mut found = Vec::new();
+    let mut explanations = Vec::new();
     for (shard, server) in facts.masters(observation) {
-        // A script may hold lines for other pods.
-        if facts
-            .roles
-            .redis
-            .iter()
-            .any(|redis| redis.server.id == server.id && redis.hidden_start.is_some())
-        {
+        // A start script may hold lines that are meant for other pods.
+        if has_unknown_start(facts, server) {
             continue;
         }
-        found.extend(COMPARED.iter().filter_map(|&name| {
-            let actual = shard.config.get(name)?;
-            // The defaults of an image have the container's line.
-            let mut declared = server.config.settings(name).iter().filter(|setting| {
-                !setting.open
-                    && setting.place != server.id.place
-                    && Some(&setting.place) != facts.field(server, "image").as_ref()
-            });
-            let setting = declared.rfind(|setting| {
-                let value = normal(&setting.values.join(" "));
-                // Overriding the defaults of a stock redis.conf is deliberate.
-                let is_stock = matches!(value.as_str(), "no" | "0" | "everysec" | "noeviction")
-                    || name == "stop-writes-on-bgsave-error";
-                value != normal(actual)
-                    && (!is_stock || server.config.setting(name) == Some(*setting))
-            })?;
-            let why = format!(
-                "`{name} {}` has no effect: Redis runs with `{name} {actual}`",
-                setting.values.join(" ")
-            );
-            let explanation =
-                Explanation::new(server, why).at(setting.place.clone()).endangers_data();
-            Some(if name == "appendonly" && actual == "no" {
-                explanation.fix(
-                    "Run `CONFIG SET appendonly yes` first. Then remove what overrides the \
-                     setting.",
-                )
-            } else {
-                explanation
-            })
-        }));
+
+        for &name in COMPARED_SETTINGS {
+            if let Some(actual) = shard.config.get(name)
+                && let Some(setting) = find_ineffective_line(facts, server, name, actual)
+            {
+                explanations.push(explain(server, name, setting, actual));
+            }
+        }
     }
-    found
+    explanations
+}
+
+/// Whether the image or a script decides part of the server's configuration.
+fn has_unknown_start(facts: &Facts<'_>, server: &Server) -> bool {
+    let all_redis = &facts.roles.redis;
+    all_redis.iter().any(|redis| redis.server.id == server.id && redis.hidden_start.is_some())
+}
+
+/// Returns the last line that declares a different value for the setting than Redis runs with.
+fn find_ineffective_line<'s>(
+    facts: &Facts<'_>,
+    server: &'s Server,
+    name: &str,
+    actual: &str,
+) -> Option<&'s Setting> {
+    for setting in server.config.settings(name).iter().rev() {
+        let is_known = !setting.open;
+        if !is_known || is_image_default(facts, server, setting) {
+            continue;
+        }
+
+        // Overriding the defaults of a stock redis.conf is deliberate.
+        let declared = normalize(&setting.values.join(" "));
+        let is_stock_value = matches!(declared.as_str(), "no" | "0" | "everysec" | "noeviction")
+            || name == "stop-writes-on-bgsave-error";
+        let is_overridden_on_purpose =
+            is_stock_value && server.config.setting(name) != Some(setting);
+        if declared != normalize(actual) && !is_overridden_on_purpose {
+            return Some(setting);
+        }
+    }
+    None
+}
+
+/// Whether the setting comes from the image. It then has the location of the container or of its
+/// `image` field.
+fn is_image_default(facts: &Facts<'_>, server: &Server, setting: &Setting) -> bool {
+    setting.place == server.id.place
+        || Some(&setting.place) == facts.field(server, "image").as_ref()
+}
+
+/// Makes values comparable: a size such as `1gb` becomes bytes, and a keyword lower case.
+fn normalize(value: &str) -> String {
+    match roles::bytes(value) {
+        Some(bytes) => bytes.to_string(),
+        None => value.to_lowercase(),
+    }
+}
+
+fn explain(server: &Server, name: &str, setting: &Setting, actual: &str) -> Explanation {
+    let declared = setting.values.join(" ");
+    let why = format!("`{name} {declared}` has no effect: Redis runs with `{name} {actual}`");
+    let explanation = Explanation::new(server, why).at(setting.place.clone()).endangers_data();
+
+    if name == "appendonly" && actual == "no" {
+        let fix = "Run `CONFIG SET appendonly yes` first. Then remove what overrides the setting.";
+        return explanation.fix(fix);
+    }
+    explanation
 }

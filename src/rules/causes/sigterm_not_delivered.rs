@@ -1,4 +1,4 @@
-//! SIGTERM does not reach Redis.
+//! Rule: Redis is the child of a shell, never gets SIGTERM, and is killed without saving.
 
 use crate::{
     manifest::{
@@ -34,86 +34,114 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains writes that were lost in a graceful shutdown which ran out of its grace period.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.restarted_shard().filter(|shard| !shard.persistence.append_only)?;
-    context.observation.event.filter(|event| event.spec().graceful)?;
-    let ready = runs_as_child(context.old_log()?)?;
-    context.observation.faults.iter().find(|fault| fault.outlived_grace)?;
+    let shard = context.restarted_shard()?;
+    if shard.persistence.append_only || !context.observation.event?.spec().graceful {
+        return None;
+    }
+
+    let log_line = evidence_of_missed_sigterm(context.old_log()?)?;
+    if !context.observation.faults.iter().any(|fault| fault.outlived_grace) {
+        return None;
+    }
+
     let explanation = context.explain(
         "Redis was killed before it could save: it is not the container's first process, and its \
          log shows no SIGTERM",
     );
-    let released = Some(Cause {
+    let cause = Cause {
         text: super::grace_period_too_short::KILLED.to_owned(),
         place: context.field("command").or(explanation.place.clone()),
-    });
+    };
     Some(Explanation {
-        released,
-        evidence: vec![ready.to_owned()],
-        ..explanation.at(start(context.facts, context.server()))
+        released: Some(cause),
+        evidence: vec![log_line.to_owned()],
+        ..explanation.at(place_of_start(context.facts, context.server()))
     })
 }
 
+/// Explains a Redis or Sentinel that was killed at the end of its grace period.
 fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
-    let server = facts.server_of(sign.server().filter(|_| sign.kind == SignKind::Killed)?);
-    runs_as_child(sign.log()?)?;
+    if sign.kind != SignKind::Killed {
+        return None;
+    }
+
+    let server = facts.server_of(sign.server()?);
+    evidence_of_missed_sigterm(sign.log()?)?;
+
     let why = format!(
         "{} was killed at the end of its grace period: it is not the container's first process, \
          and its log shows no SIGTERM",
         sign.who()
     );
-    Some(sign.explain(facts, why).at(start(facts, server)).hint_if(!sign.is_of_redis()))
+    Some(sign.explain(facts, why).at(place_of_start(facts, server)).hint_if(!sign.is_of_redis()))
 }
 
-/// A line of a server that is not the first process and got no SIGTERM. A log line begins with the
-/// process id and the role.
-fn runs_as_child(log: &Log) -> Option<&str> {
-    let is_of_child = |line: &&str| {
-        let stamp = line.split(' ').next().and_then(|stamp| stamp.split_once(':'));
-        stamp.is_some_and(|(process, role)| {
-            matches!(role, "M" | "S" | "X") && process.parse().is_ok_and(|process: u32| process > 1)
-        })
-    };
-    let line = log
-        .find(Logged::Ready)
-        .into_iter()
-        .chain(log.lines.last().map(String::as_str))
-        .find(is_of_child);
-    line.filter(|_| !log.has(Logged::Sigterm) && !log.has(Logged::ShutdownBegins))
+/// Returns a log line which shows that the server is not the container's first process. Returns
+/// `None` if the server began to shut down anyway.
+fn evidence_of_missed_sigterm(log: &Log) -> Option<&str> {
+    if log.has(Logged::Sigterm) || log.has(Logged::ShutdownBegins) {
+        return None;
+    }
+
+    let ready_line = log.find(Logged::Ready);
+    let last_line = log.lines.last().map(String::as_str);
+    [ready_line, last_line].into_iter().flatten().find(|line| is_from_child_process(line))
 }
 
-fn start(facts: &Facts<'_>, server: &Server) -> Option<Place> {
-    let line = facts.start_line(server).map(|(_, place)| place);
-    line.or_else(|| server.starts.first().cloned()).or_else(|| facts.field(server, "command"))
+/// Whether a server with a process id above 1 wrote the line. A line begins with `PID:ROLE`, where
+/// the role is `M` for a master, `S` for a replica and `X` for a Sentinel.
+fn is_from_child_process(line: &str) -> bool {
+    let first_word = line.split(' ').next().unwrap_or_default();
+    let Some((pid, role)) = first_word.split_once(':') else { return false };
+    matches!(role, "M" | "S" | "X") && pid.parse::<u32>().is_ok_and(|pid| pid > 1)
 }
 
+/// Returns the location of the command that starts the server.
+fn place_of_start(facts: &Facts<'_>, server: &Server) -> Option<Place> {
+    if let Some((_, place)) = facts.start_line(server) {
+        return Some(place);
+    }
+    server.starts.first().cloned().or_else(|| facts.field(server, "command"))
+}
+
+/// Warns if Redis depends on its snapshot at shutdown, and a shell stays its parent process.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let (append_only, snapshots) = facts.persistence()?;
+    let needs_final_save = !append_only && snapshots && facts.is_persistent();
+    if !needs_final_save {
+        return None;
+    }
+
     let server = &facts.redis.server;
-    let needs_last_save = facts.persistence() == Some((false, true)) && facts.is_persistent();
-    let is_child =
-        needs_last_save && facts.scripts(server).last()?.parent_of_redis() == Some(Parent::Shell);
-    is_child.then(|| {
-        facts
-            .warn("a shell may keep SIGTERM from Redis, which would then be killed without saving")
-            .at(start(facts, server))
-    })
+    let parent = facts.scripts(server).last()?.parent_of_redis();
+    if parent != Some(Parent::Shell) {
+        return None;
+    }
+
+    let why = "a shell may keep SIGTERM from Redis, which would then be killed without saving";
+    Some(facts.warn(why).at(place_of_start(facts, server)))
 }
 
+/// Puts `exec` before each command that starts Redis.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    let server = &facts.redis.server;
+    let mut start_lines = facts.script_lines(server);
+    start_lines.extend(facts.start_line(server));
+
     let mut edits = Vec::new();
-    for (line, place) in facts
-        .script_lines(&facts.redis.server)
-        .into_iter()
-        .chain(facts.start_line(&facts.redis.server))
-    {
+    for (line, place) in start_lines {
         let command = server_commands(&line).into_iter().next()?;
-        let before = &line[..command.program.start];
-        if before.rsplit([';', '&', '|']).next()?.split_whitespace().any(|word| word == "exec") {
+        let before_program = &line[..command.program.start];
+        let command_prefix = before_program.rsplit([';', '&', '|']).next()?;
+        if command_prefix.split_whitespace().any(|word| word == "exec") {
             continue;
         }
+
+        // The edit would change the first mention of the program, such as one in a message.
         let program = &line[command.program];
-        // The edit would change the first mention, such as one in a message.
-        if before.contains(program) {
+        if before_program.contains(program) {
             return None;
         }
         edits.push(Edit::replace(&place, "", program, format!("exec {program}")));

@@ -1,4 +1,4 @@
-//! A killed Redis has only its last snapshot.
+//! Rule: without the append-only file, a killed Redis loses the writes since its last snapshot.
 
 use crate::rules::{Category, Facts, Rule, context::Context, explanation::Explanation, logs};
 
@@ -16,29 +16,30 @@ pub(in crate::rules) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains writes that were lost when Redis was killed before it could save.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    context.restarted_shard().filter(|shard| !shard.persistence.append_only)?;
-    if context.observation.event?.spec().graceful
-        || context.old_log().and_then(logs::final_save).is_some()
-    {
+    if context.restarted_shard()?.persistence.append_only {
         return None;
     }
+
+    let was_graceful = context.observation.event?.spec().graceful;
+    if was_graceful || context.old_log().and_then(logs::final_save).is_some() {
+        return None;
+    }
+
     let why = "appendonly is off: Redis loses what it has written since its last snapshot when it \
                is killed";
-    Some(super::persistence_off::advise_append_only(
-        context,
-        context.explain(why).at(context.server().config.place_of("appendonly")),
-    ))
+    let explanation = context.explain(why).at(context.server().config.place_of("appendonly"));
+    Some(super::persistence_off::advise_append_only(context, explanation))
 }
 
+/// Warns if Redis writes only snapshots to its persistent volume.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_exposed = facts.persistence()? == (false, true) && facts.is_persistent();
-    is_exposed.then(|| {
-        facts
-            .warn_of(
-                "appendonly",
-                "a kill would lose all writes since the last snapshot: appendonly is off",
-            )
-            .endangers_data()
-    })
+    let (append_only, snapshots) = facts.persistence()?;
+    if append_only || !snapshots || !facts.is_persistent() {
+        return None;
+    }
+
+    let why = "a kill would lose all writes since the last snapshot: appendonly is off";
+    Some(facts.warn_of("appendonly", why).endangers_data())
 }

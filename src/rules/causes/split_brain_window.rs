@@ -1,6 +1,8 @@
-//! Two masters were writable, for a time that the settings limit.
+//! Rule: two masters were writable at once, but a setting limits for how long.
+//!
+//! This is only a hint. Without such a limit, `split-brain-writes` reports the same observation.
 
-use super::split_brain_writes::{about_master, bound};
+use super::split_brain_writes::{SplitBrainLimit, about_master, bound};
 use crate::{
     rules::{Facts, Rule, explanation::Explanation},
     survival::observation::Observation,
@@ -18,14 +20,11 @@ pub(super) const RULE: Rule = Rule {
 };
 
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let (Some(view), Ok(setting)) = (observation.passing_split_brain(), bound(facts, observation))
-    else {
-        return Vec::new();
-    };
+    let Some(view) = observation.passing_split_brain() else { return Vec::new() };
+    let SplitBrainLimit::SetBy(setting) = bound(facts, observation) else { return Vec::new() };
+
     let why =
         format!("two masters were writable at the same time (split brain), which {setting} limits");
-    vec![Explanation {
-        event: observation.event,
-        ..about_master(facts, observation, setting, why).roles(view).hint_if(true)
-    }]
+    let explanation = about_master(facts, observation, setting, why).roles(view).hint_if(true);
+    vec![Explanation { event: observation.event, ..explanation }]
 }

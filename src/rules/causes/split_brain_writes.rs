@@ -1,4 +1,4 @@
-//! The old master takes writes after a replica was promoted.
+//! Rule: the old master keeps taking writes after a replica was promoted (split brain).
 
 use crate::{
     manifest::Edit,
@@ -26,102 +26,120 @@ pub(in crate::rules) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Whether the time for which an isolated master takes writes is limited.
+pub(super) enum SplitBrainLimit {
+    /// The setting with this name limits it.
+    SetBy(&'static str),
+    /// There is no limit, because the setting with this name is 0.
+    DisabledBy(&'static str),
+}
+
+/// Explains writes that were lost while a replicated Redis had two masters.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let shard = context.shard().filter(|_| {
-        matches!(context.symptom.kind, SymptomKind::LostInFlight { two_masters: true, .. })
-    })?;
-    context.observation.before.view.replicas().next()?;
+    let shard = context.shard()?;
+    let had_two_masters =
+        matches!(context.symptom.kind, SymptomKind::LostInFlight { two_masters: true, .. });
+    let has_replicas = context.observation.before.view.replicas().next().is_some();
+    if !had_two_masters || !has_replicas {
+        return None;
+    }
+
     let why = "two masters took writes at the same time (split brain)";
-    let minimum = shard
+    let config = &context.server().config;
+    if context.observation.topology == Topology::Cluster {
+        let fix = "Lower `cluster-node-timeout`, or confirm writes with `WAIT`.";
+        return Some(context.explain(why).at(config.place_of("cluster-node-timeout")).fix(fix));
+    }
+
+    let min_replicas = shard
         .config
         .get("min-replicas-to-write")
         .map(String::as_str)
-        .or_else(|| context.server().config.value("min-replicas-to-write"));
-    Some(if context.observation.topology == Topology::Cluster {
-        context
-            .explain(why)
-            .at(context.server().config.place_of("cluster-node-timeout"))
-            .fix("Lower `cluster-node-timeout`, or confirm writes with `WAIT`.")
-    } else if minimum.is_some_and(|minimum| minimum != "0") {
-        context
-            .explain(why)
-            .at(context
-                .setting("min-replicas-max-lag")
-                .or_else(|| context.setting("min-replicas-to-write")))
-            .fix(
-                "Shorten the window with a small, positive `min-replicas-max-lag`, or confirm \
-                 writes with `WAIT`.",
-            )
-    } else {
-        advise(
-            context.facts,
-            context
-                .explain(format!("{why}, and min-replicas-to-write is 0"))
-                .at(context.server().config.place_of("min-replicas-to-write")),
-        )
-    })
+        .or_else(|| config.value("min-replicas-to-write"));
+    if min_replicas.is_some_and(|count| count != "0") {
+        let place = context
+            .setting("min-replicas-max-lag")
+            .or_else(|| context.setting("min-replicas-to-write"));
+        let fix = "Shorten the window with a small, positive `min-replicas-max-lag`, or confirm \
+                   writes with `WAIT`.";
+        return Some(context.explain(why).at(place).fix(fix));
+    }
+
+    let explanation = context
+        .explain(format!("{why}, and min-replicas-to-write is 0"))
+        .at(config.place_of("min-replicas-to-write"));
+    Some(adapt_advice(context.facts, explanation))
 }
 
-/// Whether a client writes to the old master in that time is chance, so a lost write is not needed.
+/// Reports two writable masters without a time limit, even if no write was lost. It is a matter of
+/// chance whether a client writes to the old master in that time.
 fn inspect(facts: &Facts<'_>, observation: &Observation) -> Vec<Explanation> {
-    let (Some(view), Err(setting)) = (observation.passing_split_brain(), bound(facts, observation))
-    else {
-        return Vec::new();
-    };
+    let Some(view) = observation.passing_split_brain() else { return Vec::new() };
+    let SplitBrainLimit::DisabledBy(setting) = bound(facts, observation) else { return Vec::new() };
     if super::handover_without_pause::lossy_handover(facts, observation).is_some() {
         return Vec::new();
     }
+
     let why =
         format!("two masters were writable at the same time (split brain), and {setting} is 0");
-    vec![Explanation {
-        event: observation.event,
-        ..advise(facts, about_master(facts, observation, setting, why)).roles(view)
-    }]
+    let explanation = about_master(facts, observation, setting, why);
+    let explanation = adapt_advice(facts, explanation).roles(view);
+    vec![Explanation { event: observation.event, ..explanation }]
 }
 
-/// The setting that limits how long an old master takes writes. The error is the one that turns the
-/// limit off.
-pub(super) fn bound(
-    facts: &Facts<'_>,
-    observation: &Observation,
-) -> Result<&'static str, &'static str> {
-    let value = |name: &str| {
-        let running = observation.shards.first().and_then(|shard| shard.config.get(name));
-        running.map(String::as_str).or_else(|| facts.redis.server.config.value(name))
-    };
-    match (value("min-replicas-to-write"), value("min-replicas-max-lag")) {
-        _ if observation.topology == Topology::Cluster => Ok("cluster-node-timeout"),
-        (None | Some("0"), _) => Err("min-replicas-to-write"),
-        (_, Some("0")) => Err("min-replicas-max-lag"),
-        _ => Ok("min-replicas-max-lag"),
+/// Returns the setting that decides how long an isolated master takes writes.
+pub(super) fn bound(facts: &Facts<'_>, observation: &Observation) -> SplitBrainLimit {
+    if observation.topology == Topology::Cluster {
+        return SplitBrainLimit::SetBy("cluster-node-timeout");
+    }
+
+    let min_replicas = effective_value(facts, observation, "min-replicas-to-write");
+    let max_lag = effective_value(facts, observation, "min-replicas-max-lag");
+    match (min_replicas, max_lag) {
+        (None | Some("0"), _) => SplitBrainLimit::DisabledBy("min-replicas-to-write"),
+        (_, Some("0")) => SplitBrainLimit::DisabledBy("min-replicas-max-lag"),
+        _ => SplitBrainLimit::SetBy("min-replicas-max-lag"),
     }
 }
 
-/// Blames this setting of the first master, as a lost write would.
+/// Returns a setting's value in the first running master, or else in the manifests.
+fn effective_value<'a>(
+    facts: &'a Facts<'_>,
+    observation: &'a Observation,
+    name: &str,
+) -> Option<&'a str> {
+    let running = observation.shards.first().and_then(|shard| shard.config.get(name));
+    running.map(String::as_str).or_else(|| facts.redis.server.config.value(name))
+}
+
+/// Blames this setting of the first master, like the finding for a lost write.
 pub(super) fn about_master(
     facts: &Facts<'_>,
     observation: &Observation,
     setting: &str,
     why: String,
 ) -> Explanation {
-    let server = observation
-        .before
-        .view
-        .masters()
-        .next()
-        .map_or(&facts.redis.server, |(master, _)| facts.server_of(master));
+    let server = match observation.before.view.masters().next() {
+        Some((master, _)) => facts.server_of(master),
+        None => &facts.redis.server,
+    };
     Explanation::new(server, why).at(server.place_of_setting(setting))
 }
 
+/// Warns if Sentinels can fail over a master that has no `min-replicas-to-write`.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let is_unguarded = facts.is_watched() && facts.known("min-replicas-to-write", "0")? == "0";
+    if !facts.is_watched() || facts.known("min-replicas-to-write", "0")? != "0" {
+        return None;
+    }
+
     let why = "a master that is cut off would keep taking writes and drop them later: \
                min-replicas-to-write is 0";
-    is_unguarded.then(|| advise(facts, facts.warn_of("min-replicas-to-write", why)))
+    Some(adapt_advice(facts, facts.warn_of("min-replicas-to-write", why)))
 }
 
-/// With one replica, the new master would refuse all writes after a failover.
-fn advise(facts: &Facts<'_>, explanation: Explanation) -> Explanation {
+/// Asks for a second replica if there is only one. With the usual fix alone, the new master would
+/// refuse all writes after a failover.
+fn adapt_advice(facts: &Facts<'_>, explanation: Explanation) -> Explanation {
     if facts.replicas() == Some(1) {
         explanation.fix("Add a second replica. Then set `min-replicas-to-write 1`.")
     } else {
@@ -129,6 +147,10 @@ fn advise(facts: &Facts<'_>, explanation: Explanation) -> Explanation {
     }
 }
 
+/// Sets `min-replicas-to-write 1`, unless there is only one replica.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    facts.configure("min-replicas-to-write", "1").filter(|_| facts.replicas() != Some(1))
+    if facts.replicas() == Some(1) {
+        return None;
+    }
+    facts.configure("min-replicas-to-write", "1")
 }

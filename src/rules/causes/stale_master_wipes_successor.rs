@@ -1,4 +1,8 @@
-//! A promoted Redis restarts as a replica of the master that it had replaced.
+//! Rule: a promoted Redis restarts as a replica of the master that it replaced, and loses its
+//! writes.
+//!
+//! The *successor* is the Redis that the Sentinels promoted. The *stale master* is the old master,
+//! which has returned and has not been demoted yet.
 
 use crate::{
     rules::{Category, Rule, context::Context, explanation::Explanation, start_script},
@@ -20,32 +24,36 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains lost writes, if the polls of the run show the successor following the stale master.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
+    // The symptom must be that a shard lost writes.
     context.shard()?;
+
     let views: Vec<&View> = context.later_views().collect();
     for (index, view) in views.iter().enumerate() {
         let Some((successor, stale)) = successor_and_stale_master(view) else { continue };
-        // Once it is demoted, it gets the newer data.
-        let mut while_stale = views[index..].iter().take_while(|later| !is_replica(later, stale));
-        let Some(later) = while_stale.find(|later| restarted_as_replica(later, successor, stale))
+
+        // Once the stale master is demoted, it gets the newer data.
+        let mut until_demotion =
+            views[index..].iter().take_while(|later| !is_replica(later, stale));
+        let Some(after_restart) =
+            until_demotion.find(|later| restarted_as_replica(later, successor, stale))
         else {
             continue;
         };
+
         let server = context.facts.server_of(successor);
         let why = format!(
             "the promoted {} restarted as a replica of the stale master {}, so the data was split",
             successor.pod, stale.pod
         );
-        return Some(
-            Explanation::new(server, why)
-                .at(context.facts.mention(server, &["replicaof", "slaveof"]))
-                .roles(later),
-        );
+        let place = context.facts.mention(server, &["replicaof", "slaveof"]);
+        return Some(Explanation::new(server, why).at(place).roles(after_restart));
     }
     None
 }
 
-/// The master of the latest failover, and another Redis that calls itself master.
+/// Returns the master of the latest failover, and another Redis that reports itself as master.
 fn successor_and_stale_master(view: &View) -> Option<(&Member, &Member)> {
     let (_, latest) = view
         .monitors()
@@ -60,13 +68,14 @@ fn is_replica(view: &View, member: &Member) -> bool {
     view.replicas().any(|(replica, _)| replica.pod == member.pod)
 }
 
+/// Whether the successor's pod runs a new process that is in sync with the stale master.
 fn restarted_as_replica(view: &View, successor: &Member, stale: &Member) -> bool {
-    // A master changes its replication id when it gets its first replica.
+    // Look the stale master up again: it changes its replication id when it gets its first replica.
     let Some((_, master)) = view.masters().find(|(member, _)| member.run_id == stale.run_id) else {
         return false;
     };
-    let mut restarted = view
-        .replicas()
-        .filter(|(member, _)| member.pod == successor.pod && member.run_id != successor.run_id);
-    restarted.any(|(_, redis)| redis.link_up && redis.replication_id == master.replication_id)
+
+    view.replicas()
+        .filter(|(member, _)| member.pod == successor.pod && member.run_id != successor.run_id)
+        .any(|(_, redis)| redis.link_up && redis.replication_id == master.replication_id)
 }

@@ -1,9 +1,9 @@
-//! A part of the deployment works only if it starts after Redis.
+//! Rule: a Sentinel, replica or Job works only if it starts after Redis is up.
 
 use super::{cluster_not_formed, container_does_not_start};
 use crate::{
     manifest::{
-        Edit, Source,
+        Edit, Place, Source,
         roles::{Command, Script, Sentinel},
     },
     rules::{Facts, Rule, context::Context, explanation::Explanation},
@@ -51,28 +51,31 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// How many lines from the end of the failed start's log the finding shows.
+const EVIDENCE_LINES: usize = 4;
+
+/// Explains a workload that the run had to start a second time, after Redis.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let SymptomKind::StartedEarly { start } = context.symptom.kind else { return None };
-    let start = &context.observation.early_starts[start];
+    let failed_start = &context.observation.early_starts[start];
     let facts = context.facts;
-    let workload = facts
-        .set
-        .all
-        .workloads()
-        .find(|workload| workload.object.key().to_string() == start.workload)?;
-    let lookup = facts.set.commands(&workload).into_iter().find(Command::is_redis_cli);
+    let mut workloads = facts.set.all.workloads();
+    let workload =
+        workloads.find(|workload| workload.object.key().to_string() == failed_start.workload)?;
+
     let why = format!(
         "{} failed when it started together with Redis, and worked when the run started it \
          afterwards",
-        start.workload
+        failed_start.workload
     );
-
+    let redis_cli = facts.set.commands(&workload).into_iter().find(Command::is_redis_cli);
     let explanation = facts
         .warn(why)
         .about(workload.object, &workload.pod_spec())
-        .at(lookup.map(|command| command.place));
-    let evidence =
-        start.log.lines.iter().skip(start.log.lines.len().saturating_sub(4)).cloned().collect();
+        .at(redis_cli.map(|command| command.place));
+
+    let log_lines = &failed_start.log.lines;
+    let evidence = log_lines[log_lines.len().saturating_sub(EVIDENCE_LINES)..].to_vec();
     let source = Source::written_if(
         !workload.object.is_of_compose(),
         "`depends_on` does not hold it back long enough",
@@ -82,24 +85,26 @@ fn confirm(context: &Context<'_>) -> Option<Explanation> {
 
 /// Lets a Job wait for its nodes, or gives a Sentinel a default master.
 fn repair(facts: &Facts<'_>, finding: &Finding) -> Option<Vec<Edit>> {
-    let with_log = Finding { text: finding.evidence.join(" / "), ..finding.clone() };
-    [cluster_not_formed::RULE, container_does_not_start::RULE]
-        .iter()
-        .find_map(|rule| (rule.repair?)(facts, &with_log))
+    // These repairs belong to other rules, whose findings have the log in their text.
+    let finding_with_log = Finding { text: finding.evidence.join(" / "), ..finding.clone() };
+    [cluster_not_formed::RULE.repair, container_does_not_start::RULE.repair]
+        .into_iter()
+        .flatten()
+        .find_map(|repair| repair(facts, &finding_with_log))
 }
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    facts.sentinels().into_iter().find_map(|sentinel| asks_once(facts, sentinel))
+    facts.sentinels().into_iter().find_map(|sentinel| check_sentinel(facts, sentinel))
 }
 
-/// A Sentinel whose init container writes the answer of Redis into `sentinel monitor`, even if
-/// there is none.
-fn asks_once(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
+/// Warns if an init container asks Redis for the master once, and writes the answer into
+/// `sentinel monitor` even if it is empty.
+fn check_sentinel(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
     let server = &sentinel.server;
-    let is_beside_redis =
+    let is_in_redis_pod =
         facts.roles.redis.iter().any(|redis| redis.server.id.workload == server.id.workload);
-    let has_only_variables = server.configured_masters().all(|host| host.starts_with('$'));
-    if is_beside_redis || !has_only_variables || facts.may_run(server, may_wait_or_fail) {
+    let monitors_only_variables = server.configured_masters().all(|host| host.starts_with('$'));
+    if is_in_redis_pod || !monitors_only_variables || facts.may_run(server, may_wait_or_fail) {
         return None;
     }
 
@@ -107,50 +112,60 @@ fn asks_once(facts: &Facts<'_>, sentinel: &Sentinel) -> Option<Explanation> {
     let script = scripts
         .iter()
         .find(|script| script.is_init && script.start.iter().any(Command::is_redis_cli))?;
-    let question = script.start.iter().find(|command| command.is_redis_cli())?;
-    let monitor = script
+    let query = script.start.iter().find(|command| command.is_redis_cli())?;
+    let monitor_command = script
         .start
         .iter()
         .find(|command| !command.is_followed && command.is_given("sentinel monitor"))?;
-    // Commands do not show the default in `${NAME:-…}` if the value is unknown.
+
     let lines = facts.lines(server);
-    let may_have_default =
-        |name: &str| lines.iter().any(|(line, _)| line.contains(&format!("${{{name}:")));
-    if !monitor
+    let host_may_be_empty = monitor_command
         .variables
         .iter()
-        .any(|name| is_only_looked_up(script, name) && !may_have_default(name))
-    {
+        .any(|name| has_only_runtime_value(script, name) && !may_have_default(&lines, name));
+    if !host_may_be_empty {
         return None;
     }
 
     let why = "Sentinel would not start before Redis is up: its init container asks for the \
                master once, and goes on without an answer";
-    Some(
-        Explanation::new(server, why)
-            .at(question.place.clone())
-            .rests_on(Source::inferred("both are applied together")),
-    )
+    let source = Source::inferred("both are applied together");
+    Some(Explanation::new(server, why).at(query.place.clone()).rests_on(source))
 }
 
+/// Whether the command lets a script wait, or stop after an error.
 fn may_wait_or_fail(command: &Command) -> bool {
-    let is_strict =
-        |word: &String| word == "errexit" || word.starts_with('-') && word.contains(['e', 'u']);
     match command.program() {
         "exit" | "sleep" => true,
-        "set" | "sh" | "bash" | "ash" => command.arguments().iter().any(is_strict),
+        "set" | "sh" | "bash" | "ash" => {
+            command.arguments().iter().any(|word| is_strict_shell_option(word))
+        }
         _ => false,
     }
 }
 
-/// Whether the script gives the variable one value, which only the running container knows.
-fn is_only_looked_up(script: &Script, variable: &str) -> bool {
-    let assignments = script
+/// Whether the option makes a shell exit at a failed command (`-e`) or an unset variable (`-u`).
+fn is_strict_shell_option(word: &str) -> bool {
+    word == "errexit" || (word.starts_with('-') && word.contains(['e', 'u']))
+}
+
+/// Whether the script gives the variable exactly one value, which only the running container knows.
+fn has_only_runtime_value(script: &Script, variable: &str) -> bool {
+    // Every assignment is recorded as an `export`, and an unknown value begins with `$`.
+    let values: Vec<&str> = script
         .start
         .iter()
         .filter(|command| command.program() == "export")
-        .flat_map(Command::arguments);
-    let values = assignments.filter_map(|word| word.strip_prefix(variable)?.strip_prefix('='));
-    let values: Vec<&str> = values.filter(|value| !value.is_empty()).collect();
+        .flat_map(Command::arguments)
+        .filter_map(|assignment| assignment.strip_prefix(variable)?.strip_prefix('='))
+        .filter(|value| !value.is_empty())
+        .collect();
     matches!(values[..], [value] if value.starts_with('$'))
+}
+
+/// Whether a line has a default for the variable, as in `${NAME:-…}`. This searches the text,
+/// because parsed commands do not show the default of an unknown value.
+fn may_have_default(lines: &[(String, Place)], variable: &str) -> bool {
+    let expansion = format!("${{{variable}:");
+    lines.iter().any(|(line, _)| line.contains(&expansion))
 }

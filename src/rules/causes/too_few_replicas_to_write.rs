@@ -1,11 +1,10 @@
-//! The master answers `NOREPLICAS`.
+//! Rule: the master answers `NOREPLICAS`, because `min-replicas-to-write` is too high.
 
 use crate::{
     manifest::{Edit, Source},
     rules::{Facts, Rule, context::Context, explanation::Explanation},
     verdicts::finding::Finding,
 };
-use std::cmp::Ordering;
 
 pub(super) const RULE: Rule = Rule {
     id: "too-few-replicas-to-write",
@@ -23,49 +22,59 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains writes that got `NOREPLICAS`.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let reply = context.refusal("NOREPLICAS")?;
-    Some(
-        context
-            .explain("the master refuses writes: it has fewer replicas than min-replicas-to-write")
-            .at(context.setting("min-replicas-to-write"))
-            .quote(reply)
-            .roles(context.view()),
-    )
+    let why = "the master refuses writes: it has fewer replicas than min-replicas-to-write";
+    let place = context.setting("min-replicas-to-write");
+    Some(context.explain(why).at(place).quote(reply).roles(context.view()))
 }
 
+/// Warns if the master requires more replicas than exist, or than remain after a failover.
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
-    let wanted: u64 =
-        facts.known("min-replicas-to-write", "0")?.parse().ok().filter(|wanted| *wanted > 0)?;
+    let required: u64 = facts.known("min-replicas-to-write", "0")?.parse().ok()?;
+    if required == 0 {
+        return None;
+    }
+
     let replicas = facts.replicas()?;
-    let why = match wanted.cmp(&replicas) {
-        Ordering::Greater => {
-            format!(
-                "the master would refuse all writes: min-replicas-to-write is {wanted} and there \
-                 are {replicas} replicas"
-            )
-        }
-        Ordering::Equal if facts.is_watched() => {
-            format!(
-                "after a failover the master would refuse all writes until the old one returns: \
-                 min-replicas-to-write is {wanted} of {replicas} replicas"
-            )
-        }
-        _ => return None,
-    };
-    let explanation = facts.warn_of("min-replicas-to-write", why);
-    // The setting has no effect on pods that are all replicas, of a master in other files.
-    let has_master = Source::written_if(
+    if required > replicas {
+        let why = format!(
+            "the master would refuse all writes: min-replicas-to-write is {required} and there \
+             are {replicas} replicas"
+        );
+        return Some(
+            facts.warn_of("min-replicas-to-write", why).fails(least_certain_source(facts)),
+        );
+    }
+
+    if required == replicas && facts.is_watched() {
+        let why = format!(
+            "after a failover the master would refuse all writes until the old one returns: \
+             min-replicas-to-write is {required} of {replicas} replicas"
+        );
+        return Some(facts.warn_of("min-replicas-to-write", why));
+    }
+    None
+}
+
+/// Returns the least certain of the facts behind the finding: the number of pods, their settings,
+/// and that one of them is the master.
+fn least_certain_source(facts: &Facts<'_>) -> Source {
+    // The setting has no effect if all pods are replicas of a master in other files.
+    let master_source = Source::written_if(
         facts.known("replicaof", "") == Some(""),
         "one of these pods is the master",
     );
-    let source = facts.scale_source(&facts.redis.server).max(facts.start_source()).max(has_master);
-    Some(if wanted > replicas { explanation.fails(source) } else { explanation })
+    facts.scale_source(&facts.redis.server).max(facts.start_source()).max(master_source)
 }
 
-/// Only while one replica is still required: without any, a master that is cut off would take
-/// writes.
+/// Lowers `min-replicas-to-write` to one less than the number of replicas.
 fn repair(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let wanted = facts.replicas()?.checked_sub(1).filter(|wanted| *wanted > 0)?;
-    facts.configure("min-replicas-to-write", &wanted.to_string())
+    // With 0, a master that is cut off would keep taking writes.
+    let required = facts.replicas()?.checked_sub(1)?;
+    if required == 0 {
+        return None;
+    }
+    facts.configure("min-replicas-to-write", &required.to_string())
 }

@@ -1,4 +1,4 @@
-//! There are fewer than three Sentinels.
+//! Rule: there are fewer than three Sentinels, so the loss of one prevents a failover.
 
 use crate::rules::{Facts, Rule, explanation::Explanation};
 
@@ -18,14 +18,14 @@ pub(in crate::rules) const RULE: Rule = Rule {
 
 fn check(facts: &Facts<'_>) -> Option<Explanation> {
     let sentinels = facts.sentinels();
-    let all = sentinels
-        .iter()
-        .map(|sentinel| sentinel.server.replicas)
-        .sum::<Option<u64>>()
-        .filter(|all| *all < 3)?;
+    let total = sentinels.iter().map(|sentinel| sentinel.server.replicas).sum::<Option<u64>>()?;
+    if total >= 3 {
+        return None;
+    }
+
     let server = &sentinels.first()?.server;
     let why = format!(
-        "the loss of one Sentinel would prevent a failover: the number of Sentinels is {all}"
+        "the loss of one Sentinel would prevent a failover: the number of Sentinels is {total}"
     );
     Some(Explanation::new(server, why).at(facts.workload_field(server, "/spec/replicas")))
 }

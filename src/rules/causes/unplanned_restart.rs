@@ -1,4 +1,4 @@
-//! A container restarts, and the fault did not end it.
+//! Rule: a container restarted, and the injected fault was not the reason.
 
 use crate::{
     rules::{
@@ -21,30 +21,41 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Explains the restart with an OOM kill, a failed probe, or else the container's exit code.
 fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::Restarts(restarted) = &sign.kind else { return None };
-    let ((reason, code), probe) = (&restarted.last_exit, sign.killing_probe());
-    let explain = |how: &str| {
-        sign.explain(facts, format!("{} restarted, and not by the fault: {how}", sign.who()))
-    };
-    let explanation = if reason == "OOMKilled" {
-        explain("it ran out of memory")
+    let (exit_reason, exit_code) = &restarted.last_exit;
+    let failed_probe = sign.killing_probe();
+
+    let explanation = if exit_reason == "OOMKilled" {
+        explain_restart(facts, sign, "it ran out of memory")
             .at(sign.field(facts, "/resources/limits/memory"))
             .fix("Raise its memory limit.")
-    } else if let Some(probe) = probe {
-        explain(&format!("its {probe} probe failed"))
+    } else if let Some(probe) = failed_probe {
+        let fix = "Let the probe test only its own container, and not the master or another pod. \
+                   Check the time that it allows.";
+        explain_restart(facts, sign, &format!("its {probe} probe failed"))
             .at(sign.field(facts, &format!("/{probe}Probe")))
-            .fix(
-                "Let the probe test only its own container, and not the master or another pod. \
-                 Check the time that it allows.",
-            )
+            .fix(fix)
     } else {
-        let failed_start = sign
-            .server()
-            .and(sign.logs().rfind(|log| !log.has(Logged::Ready) && !log.has(Logged::SentinelId)));
-        explain(&format!("it exited with code {code}"))
-            .quote(failed_start.and_then(|log| log.lines.last()).map(String::as_str))
+        explain_restart(facts, sign, &format!("it exited with code {exit_code}"))
+            .quote(last_line_of_failed_start(sign))
             .hint_if(!sign.is_of_redis() && !sign.had_been_up(restarted))
     };
-    Some(explanation.hint_if(sign.observation.stall.is_some() && probe.is_some()))
+
+    // The probe may have failed only because the test machine stalled.
+    Some(explanation.hint_if(sign.observation.stall.is_some() && failed_probe.is_some()))
+}
+
+fn explain_restart(facts: &Facts<'_>, sign: &Sign<'_>, reason: &str) -> Explanation {
+    sign.explain(facts, format!("{} restarted, and not by the fault: {reason}", sign.who()))
+}
+
+/// Returns the last log line of the latest start in which the server did not come up.
+fn last_line_of_failed_start<'o>(sign: &Sign<'o>) -> Option<&'o str> {
+    // Only the log of a Redis or Sentinel shows whether it came up.
+    sign.server()?;
+
+    let log = sign.logs().rfind(|log| !log.has(Logged::Ready) && !log.has(Logged::SentinelId))?;
+    log.lines.last().map(String::as_str)
 }

@@ -1,8 +1,8 @@
-//! The API server refuses a change of an existing object.
+//! Rule: the API server refuses to update an existing object, usually for an immutable field.
 
 use crate::{
     rules::{Rule, context::Context, explanation::Explanation},
-    survival::result::SymptomKind,
+    survival::{observation::Refused, result::SymptomKind},
 };
 
 pub(in crate::rules) const RULE: Rule = Rule {
@@ -15,53 +15,81 @@ pub(in crate::rules) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// The end of each advice that replaces a StatefulSet without touching its pods.
+const RECREATE_STATEFUL_SET: &str = "run `kubectl delete --cascade=orphan` on the StatefulSet and \
+                                     apply it again. Its pods and claims stay.";
+
+/// Explains an update that was refused during an upgrade.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
     let SymptomKind::Refused { update } = context.symptom.kind else { return None };
     let refused = context.observation.upgrade.as_ref()?.refused.get(update)?;
-    let (object, field) = (&refused.object, refused.field.as_deref().unwrap_or_default());
-    let why = match field {
-        "spec.storageClassName" if refused.depends_on_cluster => {
-            format!("{object} can name only the storage class that it got by default")
-        }
-        _ if refused.depends_on_cluster => {
-            format!("{object} can grow only if its storage class has allowVolumeExpansion")
-        }
-        "" => format!("the API server refuses the update of {object}: {}", refused.reason),
-        field => format!(
-            "the API server refuses the update of {object}: {field} cannot be changed like this"
-        ),
+
+    let explanation = Explanation {
+        subject: refused.object.clone(),
+        ..context.explain(describe(refused)).at(refused.place.clone())
     };
-    let explanation =
-        Explanation { subject: object.clone(), ..context.explain(why).at(refused.place.clone()) };
-    let recreate = "run `kubectl delete --cascade=orphan` on the StatefulSet and apply it again. \
-                    Its pods and claims stay.";
+    Some(add_advice(explanation, refused))
+}
+
+fn describe(refused: &Refused) -> String {
+    let object = &refused.object;
+    let field = refused.field.as_deref().unwrap_or_default();
+
+    // The user's storage classes may allow an update that the test cluster refuses.
+    if refused.depends_on_cluster {
+        return if field == "spec.storageClassName" {
+            format!("{object} can name only the storage class that it got by default")
+        } else {
+            format!("{object} can grow only if its storage class has allowVolumeExpansion")
+        };
+    }
+
+    if field.is_empty() {
+        format!("the API server refuses the update of {object}: {}", refused.reason)
+    } else {
+        format!(
+            "the API server refuses the update of {object}: {field} cannot be changed like this"
+        )
+    }
+}
+
+/// Adds the advice that fits the kind of the object and the refused field.
+fn add_advice(explanation: Explanation, refused: &Refused) -> Explanation {
+    if refused.depends_on_cluster {
+        return explanation.predicted().fix("Check the class with `kubectl get pvc,storageclass`.");
+    }
+    if refused.reason.contains("spec.updateStrategy.rollingUpdate") {
+        return explanation.fix(
+            "Write `rollingUpdate: null` beside the type. With server-side apply, remove the live \
+             field with `kubectl patch` first.",
+        );
+    }
+
+    // Only an immutable field of a valid object is a reason to delete the object.
+    let field = refused.field.as_deref().unwrap_or_default();
+    if field.is_empty() {
+        return explanation.fix("Correct what the API server's message names.");
+    }
+
+    let kind = refused.object.split(' ').next().unwrap_or_default();
     let keeps_claims = !field.contains("volumeClaimTemplates")
         || field.contains(".metadata.labels")
         || field.contains(".metadata.annotations");
-    Some(match object.split(' ').next() {
-        _ if refused.depends_on_cluster => {
-            explanation.predicted().fix("Check the class with `kubectl get pvc,storageclass`.")
-        }
-        _ if refused.reason.contains("spec.updateStrategy.rollingUpdate") => explanation.fix(
-            "Write `rollingUpdate: null` beside the type. With server-side apply, remove the live \
-             field with `kubectl patch` first.",
-        ),
-        // Only an immutable field of a valid object is a reason to delete it.
-        _ if field.is_empty() => explanation.fix("Correct what the API server's message names."),
-        Some("StatefulSet") if field.ends_with(".storage") => {
-            explanation.fix(format!("Resize each existing claim first. Then {recreate}"))
-        }
-        Some("StatefulSet") if field.starts_with("spec.selector") => explanation.fix(format!(
-            "Keep the old value, or give the running pods the new labels and then {recreate}"
+    match kind {
+        "StatefulSet" if field.ends_with(".storage") => explanation
+            .fix(format!("Resize each existing claim first. Then {RECREATE_STATEFUL_SET}")),
+        "StatefulSet" if field.starts_with("spec.selector") => explanation.fix(format!(
+            "Keep the old value, or give the running pods the new labels and then \
+             {RECREATE_STATEFUL_SET}"
         )),
-        Some("StatefulSet") if keeps_claims => {
-            explanation.fix(format!("Keep the old value, or {recreate}"))
+        "StatefulSet" if keeps_claims => {
+            explanation.fix(format!("Keep the old value, or {RECREATE_STATEFUL_SET}"))
         }
-        Some("Job") => {
+        "Job" => {
             explanation.fix("Delete the finished Job before the rollout, or give it a new name.")
         }
-        Some("Deployment" | "Service" | "Pod") => explanation
+        "Deployment" | "Service" | "Pod" => explanation
             .fix("Keep the old value, or delete the object before the rollout. Keep its claim."),
         _ => explanation.endangers_data(),
-    })
+    }
 }

@@ -1,9 +1,13 @@
-//! The official image ignores the variables of other images.
+//! Rule: an environment variable is meant to configure Redis, but has no effect.
+//!
+//! There are two cases. `predict` finds variables of other images, such as `REDIS_PASSWORD`, which
+//! the official image ignores. `check` finds settings such as `requirepass ${PASSWORD}` in which
+//! nothing expands the variable.
 
 use crate::{
     manifest::{
         Edit, Source, Workload,
-        roles::{Script, Variable},
+        roles::{Config, Script, Setting, Variable},
     },
     rules::{Facts, Rule, explanation::Explanation},
     verdicts::finding::Finding,
@@ -18,7 +22,7 @@ pub(super) const RULE: Rule = Rule {
                   `${NAME}` is just that text.",
     fix: "Pass the value as an argument of `redis-server`, or remove the variable.",
     predict,
-    check: unfilled,
+    check,
     example: Some([
         "container: {env: [{name: REDIS_PASSWORD, value: example}]}",
         "container: {env: [{name: REDIS_PASSWORD, value: example}], args: [--requirepass, \
@@ -28,8 +32,8 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
-/// Variables without their prefix, each with the setting that it is meant to make.
-const VARIABLES: &[(&str, &str)] = &[
+/// Variable names without `REDIS_` or `VALKEY_`, each with the setting that it stands for.
+const SETTINGS_BY_VARIABLE: &[(&str, &str)] = &[
     ("PASSWORD", "requirepass"),
     ("MASTER_PASSWORD", "masterauth"),
     ("REPLICATION_MODE", "replicaof"),
@@ -40,130 +44,191 @@ const VARIABLES: &[(&str, &str)] = &[
     ("PORT_NUMBER", "port"),
 ];
 
-/// The variables that are meant to make a setting and do not, each with that setting.
-fn ignored(facts: &Facts<'_>) -> Vec<(Variable, &'static str)> {
-    let server = &facts.redis.server;
-    let is_official = server.id.image.is_official();
-    let Some(container) =
-        facts.container(server).filter(|_| is_official && facts.redis.hidden_start.is_none())
-    else {
-        return Vec::new();
-    };
-    let has_users =
-        server.config.setting("aclfile").or_else(|| server.config.setting("user")).is_some();
-    let with_setting = |variable: Variable| {
-        let name = &variable.name;
-        let suffix = name.strip_prefix("REDIS_").or_else(|| name.strip_prefix("VALKEY_"))?;
-        let &(_, setting) = VARIABLES.iter().find(|(known, _)| *known == suffix)?;
-        let is_default = matches!(variable.value.as_deref(), Some("" | "no" | "master" | "6379"));
-        let is_set = server.config.setting(setting).is_some()
-            || server.config.unknown(setting).is_some()
-            || setting == "requirepass" && has_users;
-        let is_ignored = !is_default
-            && !is_set
-            && !facts.scripts(server).iter().any(|script| uses(container.workload, script, name));
-        is_ignored.then_some((variable, setting))
-    };
-    facts.set.environment(&container).into_iter().filter_map(with_setting).collect()
+/// A variable of the Redis container that is meant to change a setting, and does not.
+struct IgnoredVariable {
+    name: String,
+    setting: &'static str,
 }
 
-/// Whether Kubernetes, a command or a template takes the value of the variable.
-fn uses(workload: Workload<'_>, script: &Script, name: &str) -> bool {
-    let Some(container) = script.container(workload) else { return false };
-    let reference = format!("$({name})");
-    let mut words = ["command", "args"]
-        .into_iter()
-        .flat_map(|field| container.items(field))
-        .filter_map(|(_, word)| word.as_str());
-    let mut variables =
-        script.at_start().chain(&script.pre_stop).flat_map(|command| &command.variables);
-    words.any(|word| word.contains(&reference))
-        || variables.any(|variable| variable == name)
-        || !script.lines_with(name).is_empty()
-}
-
+/// Reports each variable that the official image ignores.
 fn predict(facts: &Facts<'_>) -> Vec<Explanation> {
+    ignored_variables(facts).iter().filter_map(|ignored| explain_ignored(facts, ignored)).collect()
+}
+
+/// Whether Redis runs the official image, and the manifests show all of its start.
+fn has_known_start(facts: &Facts<'_>) -> bool {
+    facts.redis.server.id.image.is_official() && facts.redis.hidden_start.is_none()
+}
+
+fn ignored_variables(facts: &Facts<'_>) -> Vec<IgnoredVariable> {
     let server = &facts.redis.server;
-    let explain = |(Variable { name, .. }, setting): (Variable, &str)| {
-        let container = facts.container(server)?;
-        // The line of the value may hold a password, and a report shows the line.
-        let entry = container.items("env").find(|(_, entry)| entry["name"] == name.as_str());
-        let place = entry
-            .map(|(pointer, _)| container.workload.object.place_of(&format!("{pointer}/name")))
-            .or_else(|| facts.field(server, "envFrom"));
-        let why = format!(
-            "Redis may run without {setting}: the official image ignores {name}, and no command \
-             or script refers to it"
-        );
-        let first =
-            if setting == "appendonly" { " Run `CONFIG SET appendonly yes` first." } else { "" };
-        let explanation = Explanation::new(server, why)
-            .at(place)
-            .fix(format!("Pass `--{setting}` to `redis-server`.{first}"));
-        Some(Explanation {
-            endangers_data: !matches!(setting, "requirepass" | "masterauth" | "port"),
-            ..explanation
-        })
-    };
-    ignored(facts).into_iter().filter_map(explain).collect()
+    let Some(container) = facts.container(server) else { return Vec::new() };
+    if !has_known_start(facts) {
+        return Vec::new();
+    }
+
+    let mut ignored = Vec::new();
+    for Variable { name, value, .. } in facts.set.environment(&container) {
+        let Some(setting) = intended_setting(&name) else { continue };
+        let has_default_value = matches!(value.as_deref(), Some("" | "no" | "master" | "6379"));
+        if has_default_value || may_be_configured(&server.config, setting) {
+            continue;
+        }
+
+        let scripts = facts.scripts(server);
+        if !scripts.iter().any(|script| uses_variable(container.workload, script, &name)) {
+            ignored.push(IgnoredVariable { name, setting });
+        }
+    }
+    ignored
 }
 
-/// Passes each variable on. No variable names the master of a replica.
-fn sketch(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
-    let all = Some(ignored(facts))
-        .filter(|all| !all.is_empty() && all.iter().all(|(_, setting)| *setting != "replicaof"))?;
-    let words: Vec<String> = all
-        .iter()
-        .flat_map(|(variable, setting)| [format!("--{setting}"), format!("$({})", variable.name)])
-        .collect();
-    facts.add_arguments(&facts.redis.server, &Vec::from_iter(words.iter().map(String::as_str)))
+/// Returns the setting that a variable such as `REDIS_PASSWORD` stands for.
+fn intended_setting(variable: &str) -> Option<&'static str> {
+    let suffix = variable.strip_prefix("REDIS_").or_else(|| variable.strip_prefix("VALKEY_"))?;
+    let &(_, setting) = SETTINGS_BY_VARIABLE.iter().find(|(known, _)| *known == suffix)?;
+    Some(setting)
 }
 
-/// A setting that Redis gets as the name of a variable of its container.
-fn unfilled(facts: &Facts<'_>) -> Option<Explanation> {
-    let (server, config) = (&facts.redis.server, &facts.redis.server.config);
-    let settings = config
-        .names()
-        .flat_map(|name| config.settings(name).iter().map(move |setting| (name, setting)));
-    let mut candidates = settings
-        .filter(|(_, setting)| setting.values.iter().any(|value| value.starts_with('$')))
-        .peekable();
-    candidates
-        .peek()
-        .filter(|_| server.id.image.is_official() && facts.redis.hidden_start.is_none())?;
+/// Whether Redis may get the setting in another way. ACL users replace `requirepass`.
+fn may_be_configured(config: &Config, setting: &str) -> bool {
+    let has_users = config.setting("aclfile").is_some() || config.setting("user").is_some();
+    let is_replaced_by_acl = setting == "requirepass" && has_users;
+    config.setting(setting).is_some() || config.unknown(setting).is_some() || is_replaced_by_acl
+}
+
+/// Whether Kubernetes, a command or a template reads the variable in the script's container.
+fn uses_variable(workload: Workload<'_>, script: &Script, name: &str) -> bool {
+    let Some(container) = script.container(workload) else { return false };
+
+    let reference = format!("$({name})");
+    let is_expanded_by_kubernetes = container
+        .items("command")
+        .chain(container.items("args"))
+        .filter_map(|(_, word)| word.as_str())
+        .any(|word| word.contains(&reference));
+    let is_read_by_command = script
+        .at_start()
+        .chain(&script.pre_stop)
+        .flat_map(|command| &command.variables)
+        .any(|variable| variable == name);
+
+    is_expanded_by_kubernetes || is_read_by_command || !script.lines_with(name).is_empty()
+}
+
+fn explain_ignored(facts: &Facts<'_>, ignored: &IgnoredVariable) -> Option<Explanation> {
+    let name = ignored.name.as_str();
+    let setting = ignored.setting;
+    let server = &facts.redis.server;
     let container = facts.container(server)?;
-    let (environment, mut files) =
-        (facts.set.environment(&container), facts.set.mounted_files(&container));
-    files.retain(|file| config.files.contains(&file.path));
-    let has_script = facts.has_start_script();
-    candidates.find_map(|(name, setting)| {
-        // A script can edit a file of the host, but none of a ConfigMap.
-        let is_in_file = files.iter().any(|file| file.has_line(&setting.place))
-            && !(has_script && facts.is_compose(server));
-        let mut names = setting
-            .values
-            .iter()
-            .filter_map(|value| Some(value.strip_prefix('$')?.trim_matches(['{', '}', '(', ')'])));
-        let variable =
-            names.find(|name| environment.iter().any(|variable| variable.name == *name))?;
-        (is_in_file || !has_script && !setting.open).then(|| {
-            let why = format!(
-                "{name} is the text of a placeholder and not the value of {variable}: Redis fills \
-                 in no variable, and no script does"
-            );
-            let fix = if facts.is_compose(server) {
-                format!(
-                    "Pass `--{name}` in `command`, where Compose fills in variables with one \
-                     dollar sign."
-                )
-            } else {
-                format!("Pass `--{name}` and `$({variable})` in `args`.")
-            };
-            facts
-                .warn(why)
-                .at(setting.place.clone())
-                .fix(fix)
-                .rests_on(Source::inferred("no tool fills it in before it is deployed"))
-        })
+
+    // Point at the variable's name: a report shows the line, and the value may be a password.
+    let env_entry = container.items("env").find(|(_, entry)| entry["name"] == name);
+    let place = match env_entry {
+        Some((pointer, _)) => Some(container.workload.object.place_of(&format!("{pointer}/name"))),
+        None => facts.field(server, "envFrom"),
+    };
+
+    let why = format!(
+        "Redis may run without {setting}: the official image ignores {name}, and no command or \
+         script refers to it"
+    );
+    let caution =
+        if setting == "appendonly" { " Run `CONFIG SET appendonly yes` first." } else { "" };
+    let fix = format!("Pass `--{setting}` to `redis-server`.{caution}");
+    Some(Explanation {
+        endangers_data: !matches!(setting, "requirepass" | "masterauth" | "port"),
+        ..Explanation::new(server, why).at(place).fix(fix)
     })
+}
+
+/// Passes each ignored variable to Redis as an argument.
+fn sketch(facts: &Facts<'_>, _: &Finding) -> Option<Vec<Edit>> {
+    // `replicaof` needs the master's address, which none of these variables holds.
+    let ignored = ignored_variables(facts);
+    if ignored.is_empty() || ignored.iter().any(|variable| variable.setting == "replicaof") {
+        return None;
+    }
+
+    let mut arguments = Vec::new();
+    for IgnoredVariable { name, setting } in ignored {
+        arguments.push(format!("--{setting}"));
+        arguments.push(format!("$({name})"));
+    }
+    let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
+    facts.add_arguments(&facts.redis.server, &arguments)
+}
+
+/// Warns about a setting whose value refers to a variable of the container that nothing expands.
+fn check(facts: &Facts<'_>) -> Option<Explanation> {
+    let server = &facts.redis.server;
+    let candidates = settings_with_placeholder(&server.config);
+    if candidates.is_empty() || !has_known_start(facts) {
+        return None;
+    }
+
+    let container = facts.container(server)?;
+    let environment = facts.set.environment(&container);
+    let mut config_files = facts.set.mounted_files(&container);
+    config_files.retain(|file| server.config.files.contains(&file.path));
+    let has_script = facts.has_start_script();
+    // A script can edit a file that Compose mounts from the host, but not one from a ConfigMap.
+    let may_edit_files = has_script && facts.is_compose(server);
+
+    for (name, setting) in candidates {
+        let Some(variable) = referenced_variable(setting, &environment) else { continue };
+        let is_in_unedited_file =
+            !may_edit_files && config_files.iter().any(|file| file.has_line(&setting.place));
+        let is_passed_verbatim = !has_script && !setting.open;
+        if is_in_unedited_file || is_passed_verbatim {
+            return Some(explain_placeholder(facts, name, setting, variable));
+        }
+    }
+    None
+}
+
+/// Returns the name and line of each setting that has a value beginning with `$`.
+fn settings_with_placeholder(config: &Config) -> Vec<(&str, &Setting)> {
+    let mut settings = Vec::new();
+    for name in config.names() {
+        for setting in config.settings(name) {
+            if setting.values.iter().any(|value| value.starts_with('$')) {
+                settings.push((name, setting));
+            }
+        }
+    }
+    settings
+}
+
+/// Returns the first variable of the environment that the setting refers to as `$NAME`, `${NAME}`
+/// or `$(NAME)`.
+fn referenced_variable<'s>(setting: &'s Setting, environment: &[Variable]) -> Option<&'s str> {
+    setting
+        .values
+        .iter()
+        .filter_map(|value| value.strip_prefix('$'))
+        .map(|reference| reference.trim_matches(['{', '}', '(', ')']))
+        .find(|name| environment.iter().any(|variable| variable.name == *name))
+}
+
+fn explain_placeholder(
+    facts: &Facts<'_>,
+    name: &str,
+    setting: &Setting,
+    variable: &str,
+) -> Explanation {
+    let why = format!(
+        "{name} is the text of a placeholder and not the value of {variable}: Redis fills in no \
+         variable, and no script does"
+    );
+    let fix = if facts.is_compose(&facts.redis.server) {
+        format!(
+            "Pass `--{name}` in `command`, where Compose fills in variables with one dollar sign."
+        )
+    } else {
+        format!("Pass `--{name}` and `$({variable})` in `args`.")
+    };
+
+    let source = Source::inferred("no tool fills it in before it is deployed");
+    facts.warn(why).at(setting.place.clone()).fix(fix).rests_on(source)
 }

@@ -1,8 +1,9 @@
-//! A change gives Redis another volume.
+//! Rule: after an upgrade, Redis mounts a different volume and no longer sees its data.
 
 use crate::{
+    manifest::{Workload, roles::Server},
     rules::{Category, Rule, context::Context, explanation::Explanation},
-    survival::persistence::Storage,
+    survival::{observation::Shard, persistence::Storage},
     verdicts::rule_ids,
 };
 
@@ -18,48 +19,86 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// How an upgrade changed the identity of the Redis workload.
+#[derive(Clone, Copy)]
+struct WorkloadChange {
+    /// The data was on a claim, and the workload is now in another namespace.
+    left_claim_namespace: bool,
+    /// The workload has another kind, namespace or name.
+    is_renamed: bool,
+}
+
+/// Explains writes that were lost in an upgrade, if the new master has another volume.
 fn confirm(context: &Context<'_>) -> Option<Explanation> {
-    let (old, new) = context.upgraded_shard()?;
-    let (source, server) = (old.persistence.source.as_ref()?, context.new_server());
-    let (before, workload) = (&context.member()?.workload, context.facts.workload(server)?);
-    let is_moved = old.persistence.storage == Storage::Claim
-        && !before.contains(&format!(" {}/", server.id.workload.namespace));
-    // Another pod of the same StatefulSet has a claim of its own, which is not new.
-    let is_same = |other: &String| {
-        other == source
-            || *before == server.id.workload.to_string()
-                && other.replace(&new.pod, &old.pod) == *source
+    let (old_shard, new_shard) = context.upgraded_shard()?;
+    let old_volume = old_shard.persistence.source.as_ref()?;
+    let server = context.new_server();
+    let workload = context.facts.workload(server)?;
+
+    // The old workload is known as text, such as `StatefulSet shop/redis`.
+    let old_workload = &context.member()?.workload;
+    let namespace = &server.id.workload.namespace;
+    let change = WorkloadChange {
+        left_claim_namespace: old_shard.persistence.storage == Storage::Claim
+            && !old_workload.contains(&format!(" {namespace}/")),
+        is_renamed: *old_workload != server.id.workload.to_string(),
     };
-    if new.persistence.source.as_ref().is_some_and(is_same) && !is_moved {
+    if keeps_volume(old_shard, new_shard, change) {
         return None;
     }
-    let name = new.persistence.volume.as_deref().unwrap_or_default();
-    let pointer = match (workload.claim_template(name), workload.volume(name)) {
-        _ if is_moved => "/metadata/namespace".to_owned(),
-        (Some(_), _) if *before != server.id.workload.to_string() => "/metadata/name".to_owned(),
+
+    let new_storage = match &new_shard.persistence.source {
+        Some(volume) if change.left_claim_namespace => {
+            format!("starts on a new, empty {volume} in namespace {namespace}")
+        }
+        Some(volume) => format!("starts on the new, empty {volume}"),
+        None => {
+            format!("has no claim under its data directory {}", new_shard.persistence.directory)
+        }
+    };
+    let old_claim_is_deleted = context.observation.upgrade.as_ref()?.claim_deletion.is_some();
+    let verb = if old_claim_is_deleted { "was" } else { "stays" };
+    let why = format!("Redis {new_storage}; its data {verb} on {old_volume}");
+
+    let pointer = field_to_blame(workload, server, new_shard, change);
+    let explanation = context.explain(why).about(workload.object, &pointer);
+    if workload.object.is_of_compose() {
+        let fix = "Keep the volume's name and target, or copy the data to the new volume first.";
+        return Some(explanation.fix(fix));
+    }
+    Some(explanation)
+}
+
+/// Whether the new master runs on a volume that the deployment already had.
+fn keeps_volume(old_shard: &Shard, new_shard: &Shard, change: WorkloadChange) -> bool {
+    let Some(old_volume) = &old_shard.persistence.source else { return false };
+    let Some(new_volume) = &new_shard.persistence.source else { return false };
+    if change.left_claim_namespace {
+        return false;
+    }
+
+    // Another pod of the same StatefulSet has a claim of its own, which is not new.
+    let is_claim_of_sibling =
+        !change.is_renamed && new_volume.replace(&new_shard.pod, &old_shard.pod) == *old_volume;
+    new_volume == old_volume || is_claim_of_sibling
+}
+
+/// Returns the JSON pointer to the field of the new workload that decides which volume Redis gets.
+fn field_to_blame(
+    workload: Workload<'_>,
+    server: &Server,
+    new_shard: &Shard,
+    change: WorkloadChange,
+) -> String {
+    if change.left_claim_namespace {
+        return "/metadata/namespace".to_owned();
+    }
+
+    let volume_name = new_shard.persistence.volume.as_deref().unwrap_or_default();
+    match (workload.claim_template(volume_name), workload.volume(volume_name)) {
+        (Some(_), _) if change.is_renamed => "/metadata/name".to_owned(),
         (Some((template, _)), _) => format!("{template}/metadata/name"),
         (None, Some((volume, _))) => format!("{volume}/persistentVolumeClaim/claimName"),
         (None, None) => format!("{}/volumeMounts", server.id.pointer),
-    };
-    let now = match &new.persistence.source {
-        Some(other) if is_moved => {
-            format!("starts on a new, empty {other} in namespace {}", server.id.workload.namespace)
-        }
-        Some(other) => format!("starts on the new, empty {other}"),
-        None => format!("has no claim under its data directory {}", new.persistence.directory),
-    };
-    let verb = if context.observation.upgrade.as_ref()?.claim_deletion.is_some() {
-        "was"
-    } else {
-        "stays"
-    };
-    let explanation = context
-        .explain(format!("Redis {now}; its data {verb} on {source}"))
-        .about(workload.object, &pointer);
-    Some(if workload.object.is_of_compose() {
-        explanation
-            .fix("Keep the volume's name and target, or copy the data to the new volume first.")
-    } else {
-        explanation
-    })
+    }
 }

@@ -1,4 +1,4 @@
-//! Kubernetes reports a warning that no other rule knows.
+//! Rule: Kubernetes recorded a `Warning` event that no other rule explains.
 
 use crate::rules::{
     Facts, Rule,
@@ -16,13 +16,12 @@ pub(super) const RULE: Rule = Rule {
     ..Rule::UNKNOWN
 };
 
+/// Quotes the event. It is only a hint, unless a pod of Redis or Sentinel was evicted.
 fn explain_sign(facts: &Facts<'_>, sign: &Sign<'_>) -> Option<Explanation> {
     let SignKind::Event(warning) = sign.kind else { return None };
-    let explanation = sign
-        .explain(facts, format!("Kubernetes reports {} for {}", warning.reason, warning.object));
-    Some(
-        explanation
-            .quote(warning.message.lines().next())
-            .hint_if(sign.member.is_none() || warning.reason != "Evicted"),
-    )
+
+    let why = format!("Kubernetes reports {} for {}", warning.reason, warning.object);
+    let first_line = warning.message.lines().next();
+    let server_was_evicted = sign.member.is_some() && warning.reason == "Evicted";
+    Some(sign.explain(facts, why).quote(first_line).hint_if(!server_was_evicted))
 }

@@ -1,4 +1,7 @@
-//! A change closes a way to Redis. `gate` finds it.
+//! Rule: a change removes a Service, a port or a network permission that clients may still use.
+//!
+//! The `gate` command detects this by comparing the old and the new manifests. This file has only
+//! the rule's texts.
 
 use crate::{rules::Rule, verdicts::rule_ids};
 

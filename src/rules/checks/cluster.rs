@@ -1,4 +1,4 @@
-//! What the files show about how a Redis Cluster is formed.
+//! Reads from the manifests how a Redis Cluster is formed.
 
 use crate::{
     manifest::{
@@ -12,25 +12,24 @@ use crate::{
 const FEWEST_NODES_WITH_REPLICAS: u64 = 6;
 
 impl<'a> Facts<'a> {
-    /// The containers in the namespace of a cluster node that may run `redis-cli --cluster` or
-    /// `CLUSTER REPLICATE`.
+    /// Returns the containers in the namespace of this cluster node that may run
+    /// `redis-cli --cluster` or `CLUSTER REPLICATE`.
     pub(in crate::rules) fn cluster_setups(&self) -> Vec<Container<'a>> {
         if !self.redis.is_cluster() {
             return Vec::new();
         }
-        let near = self.set.all.workloads().filter(|workload| {
-            workload.object.namespace() == self.redis.server.id.workload.namespace
-        });
-        let has_option = |line: &str| {
-            line.split_whitespace()
-                .any(|word| word == "--cluster" || word.eq_ignore_ascii_case("replicate"))
-        };
-        near.flat_map(|workload| workload.containers())
-            .filter(|container| self.has_script_line(container, has_option))
+
+        let namespace = &self.redis.server.id.workload.namespace;
+        self.set
+            .all
+            .workloads()
+            .filter(|workload| workload.object.namespace() == *namespace)
+            .flat_map(|workload| workload.containers())
+            .filter(|container| self.has_script_line(container, may_form_cluster))
             .collect()
     }
 
-    /// Whether the command or a mounted file of a container has such a line.
+    /// Whether the command or a mounted file of the container has a line that `is_wanted` accepts.
     pub(in crate::rules) fn has_script_line(
         &self,
         container: &Container<'_>,
@@ -45,11 +44,12 @@ impl<'a> Facts<'a> {
             || files.iter().flat_map(|file| file.content.lines()).any(&is_wanted)
     }
 
-    /// Whether it is a cluster in which every node is a master.
+    /// Whether this Redis belongs to a cluster in which every node is a master.
     pub(in crate::rules) fn is_cluster_without_replicas(&self) -> bool {
         if !self.redis.is_cluster() {
             return false;
         }
+
         let commands: Vec<Command> = self
             .cluster_setups()
             .iter()
@@ -60,12 +60,19 @@ impl<'a> Facts<'a> {
         }
 
         let namespace = &self.redis.server.id.workload.namespace;
-        let nodes =
-            self.roles.redis.iter().filter(|redis| {
-                redis.is_cluster() && redis.server.id.workload.namespace == *namespace
-            });
-        let count = nodes.map(|redis| redis.server.replicas).sum::<Option<u64>>();
+        let node_count: Option<u64> = self
+            .roles
+            .redis
+            .iter()
+            .filter(|redis| redis.is_cluster() && redis.server.id.workload.namespace == *namespace)
+            .map(|redis| redis.server.replicas)
+            .sum();
         commands.iter().any(Command::creates_only_masters)
-            || count.is_some_and(|count| count < FEWEST_NODES_WITH_REPLICAS)
+            || node_count.is_some_and(|count| count < FEWEST_NODES_WITH_REPLICAS)
     }
+}
+
+fn may_form_cluster(line: &str) -> bool {
+    line.split_whitespace()
+        .any(|word| word == "--cluster" || word.eq_ignore_ascii_case("replicate"))
 }

@@ -1,4 +1,6 @@
-//! Which other servers belong with a Redis. One that has nothing to do with it changes no answer.
+//! Finds the replicas and Sentinels that belong to the Redis under test.
+//!
+//! A set may hold several independent deployments. An unrelated server must not change any answer.
 
 use crate::{
     manifest::roles::{Redis, Sentinel, Server},
@@ -6,50 +8,58 @@ use crate::{
 };
 use std::cell::LazyCell;
 
+/// A Sentinel, with each Redis that the manifests show it to watch.
+struct SentinelWatch<'a> {
+    sentinel: &'a Sentinel,
+    watched: Vec<&'a Redis>,
+}
+
 impl<'a> Facts<'a> {
     fn redis_in(&self, namespace: &'a str) -> impl Iterator<Item = &'a Redis> + use<'a> {
         self.roles.redis.iter().filter(move |redis| redis.server.id.workload.namespace == namespace)
     }
 
-    /// The Redis of its namespace, itself too.
+    /// Returns every Redis in the namespace of this one, including itself.
     fn neighbours(&self) -> impl Iterator<Item = &'a Redis> + use<'a> {
         self.redis_in(&self.redis.server.id.workload.namespace)
     }
 
-    /// A replica that names none of its neighbours may follow any.
+    /// Whether `replica` may replicate `master`. A replica that names no Redis of the namespace as
+    /// its master may follow any.
     fn may_follow(&self, replica: &Redis, master: &Redis) -> bool {
-        let names = |other: &Redis| replica.server.names_as_master(&other.server);
-        replica.replicates && (names(master) || !self.neighbours().any(names))
+        let is_named = |other: &Redis| replica.server.names_as_master(&other.server);
+        replica.replicates && (is_named(master) || !self.neighbours().any(is_named))
     }
 
-    /// Whether the two may hold copies of the same data.
+    /// Whether this Redis and `other` may hold copies of the same data.
     fn is_related(&self, other: &Redis) -> bool {
-        let is_common = |master: &Redis| {
-            [self.redis, other].iter().all(|redis| redis.server.names_as_master(&master.server))
+        let is_same = other.server.id == self.redis.server.id;
+        if is_same || self.may_follow(self.redis, other) || self.may_follow(other, self.redis) {
+            return true;
+        }
+
+        let is_master_of_both = |master: &Redis| {
+            self.redis.server.names_as_master(&master.server)
+                && other.server.names_as_master(&master.server)
         };
-        other.server.id == self.redis.server.id
-            || self.may_follow(self.redis, other)
-            || self.may_follow(other, self.redis)
-            || self.redis.replicates && other.replicates && self.neighbours().any(is_common)
+        self.redis.replicates && other.replicates && self.neighbours().any(is_master_of_both)
     }
 
-    /// The pods that may hold its data, less one master.
+    /// Returns the number of pods that may hold the data of this Redis, minus one for the master.
+    /// `None` if one of their workloads has no fixed number of pods.
     pub(in crate::rules) fn replicas(&self) -> Option<u64> {
-        let may_be_copy = |other: &&Redis| {
-            other.hidden_start.is_some()
-                || other.server.config.has_unknown_lines()
-                || self.is_related(other)
-        };
-        Some(
-            self.neighbours()
-                .filter(may_be_copy)
-                .map(|redis| redis.server.replicas)
-                .sum::<Option<u64>>()?
-                .saturating_sub(1),
-        )
+        let mut pods = 0_u64;
+        for redis in self.neighbours() {
+            let has_unknown_config =
+                redis.hidden_start.is_some() || redis.server.config.has_unknown_lines();
+            if has_unknown_config || self.is_related(redis) {
+                pods += redis.server.replicas?;
+            }
+        }
+        Some(pods.saturating_sub(1))
     }
 
-    /// The Redis in the pods of a Sentinel, and those that it names.
+    /// Returns each Redis that runs in the pods of the Sentinel, or that the Sentinel names.
     fn watched_by(&self, sentinel: &'a Sentinel) -> impl Iterator<Item = &'a Redis> + use<'a> {
         let server = &sentinel.server;
         self.redis_in(&server.id.workload.namespace).filter(move |redis| {
@@ -57,63 +67,87 @@ impl<'a> Facts<'a> {
         })
     }
 
-    /// The Sentinels of its workload, and those with a workload of their own that watch it or its
-    /// master.
+    /// Returns the Sentinels in the workload of this Redis, and those with a workload of their own
+    /// that watch this Redis or its master.
     pub(in crate::rules) fn sentinels(&self) -> Vec<&'a Sentinel> {
-        let own = &self.redis.server.id.workload;
-        let near = self.roles.sentinels.iter().filter(|one| {
-            one.server.id.workload.namespace == own.namespace && one.server.replicas != Some(0)
-        });
-        let near: Vec<(&'a Sentinel, Vec<&Redis>)> =
-            near.map(|sentinel| (sentinel, self.watched_by(sentinel).collect())).collect();
-        let covers = |watched: &[&Redis], redis: &Redis| {
-            watched
-                .iter()
-                .any(|one| one.server.id == redis.server.id || self.may_follow(redis, one))
-        };
-        // Sentinels that name no Redis belong to those that have no others, replicas first. So
-        // their own faults are always found.
-        let takes_strays = LazyCell::new(|| {
-            let rank = |redis: &Redis| {
-                (near.iter().any(|(_, watched)| covers(watched, redis)), !redis.replicates)
+        let watches = self.watches_in_namespace();
+        let takes_strays = LazyCell::new(|| self.takes_stray_sentinels(&watches));
+
+        let mut sentinels = Vec::new();
+        for watch in &watches {
+            let workload = &watch.sentinel.server.id.workload;
+            let belongs_here = if *workload == self.redis.server.id.workload {
+                true
+            } else if watch.watched.is_empty() {
+                *takes_strays
+            } else {
+                let has_own_workload =
+                    watch.watched.iter().all(|redis| redis.server.id.workload != *workload);
+                has_own_workload && self.watch_covers(watch, self.redis)
             };
-            self.neighbours().map(rank).min() == Some(rank(self.redis))
-        });
-        let is_its = |sentinel: &Sentinel, watched: &[&Redis]| {
-            let theirs = &sentinel.server.id.workload;
-            let is_alone = watched.iter().all(|redis| redis.server.id.workload != *theirs);
-            theirs == own
-                || if watched.is_empty() {
-                    *takes_strays
-                } else {
-                    is_alone && covers(watched, self.redis)
-                }
-        };
-        near.iter()
-            .filter(|(sentinel, watched)| is_its(sentinel, watched))
-            .map(|(sentinel, _)| *sentinel)
+            if belongs_here {
+                sentinels.push(watch.sentinel);
+            }
+        }
+        sentinels
+    }
+
+    /// Returns the Sentinels in the namespace of this Redis that are not scaled to zero.
+    fn watches_in_namespace(&self) -> Vec<SentinelWatch<'a>> {
+        let namespace = &self.redis.server.id.workload.namespace;
+        self.roles
+            .sentinels
+            .iter()
+            .filter(|sentinel| sentinel.server.id.workload.namespace == *namespace)
+            .filter(|sentinel| sentinel.server.replicas != Some(0))
+            .map(|sentinel| SentinelWatch {
+                sentinel,
+                watched: self.watched_by(sentinel).collect(),
+            })
             .collect()
     }
 
-    /// Its own server, and those of its Sentinels.
-    pub(in crate::rules) fn own_servers(&self) -> impl Iterator<Item = &'a Server> + use<'a> {
-        [&self.redis.server]
-            .into_iter()
-            .chain(self.sentinels().into_iter().map(|sentinel| &sentinel.server))
+    /// Whether the Sentinel watches `redis`, or a master that `redis` may follow.
+    fn watch_covers(&self, watch: &SentinelWatch<'_>, redis: &Redis) -> bool {
+        watch
+            .watched
+            .iter()
+            .any(|watched| watched.server.id == redis.server.id || self.may_follow(redis, watched))
     }
 
-    /// Whether Sentinels watch it, or are evidently meant to, and may have a replica to promote.
+    /// Whether Sentinels that name no Redis of the set count as those of this Redis.
+    ///
+    /// Some Redis must take them, so that their own faults are always found. A Redis without other
+    /// Sentinels comes first, and among equals a replica.
+    fn takes_stray_sentinels(&self, watches: &[SentinelWatch<'_>]) -> bool {
+        let rank = |redis: &Redis| {
+            let has_sentinels = watches.iter().any(|watch| self.watch_covers(watch, redis));
+            (has_sentinels, !redis.replicates)
+        };
+        self.neighbours().map(rank).min() == Some(rank(self.redis))
+    }
+
+    /// Returns the server of this Redis, followed by those of its Sentinels.
+    pub(in crate::rules) fn own_servers(&self) -> impl Iterator<Item = &'a Server> + use<'a> {
+        let sentinels = self.sentinels().into_iter().map(|sentinel| &sentinel.server);
+        std::iter::once(&self.redis.server).chain(sentinels)
+    }
+
+    /// Whether Sentinels watch this Redis, or are evidently meant to, and may have a replica to
+    /// promote.
     pub(in crate::rules) fn is_watched(&self) -> bool {
-        let is_meant = |sentinel: &'a Sentinel| {
-            self.redis.replicates
-                || self.watched_by(sentinel).next().is_some()
-                || self.pods() > 1 && sentinel.stray_monitor(self.set).is_none()
-        };
-        let has_copies = || {
-            self.replicas() != Some(0)
-                || self.neighbours().any(|redis| redis.server.replicas > Some(1))
-        };
-        self.sentinels().into_iter().any(is_meant) && has_copies()
+        if !self.sentinels().into_iter().any(|sentinel| self.is_meant_to_watch(sentinel)) {
+            return false;
+        }
+        self.replicas() != Some(0) || self.neighbours().any(|redis| redis.server.replicas > Some(1))
+    }
+
+    /// Whether one of [`Self::sentinels`] is evidently meant for this Redis.
+    fn is_meant_to_watch(&self, sentinel: &'a Sentinel) -> bool {
+        if self.redis.replicates || self.watched_by(sentinel).next().is_some() {
+            return true;
+        }
+        self.pods() > 1 && sentinel.stray_monitor(self.set).is_none()
     }
 
     /// Whether every Sentinel of the set, in any namespace, evidently watches another Redis.

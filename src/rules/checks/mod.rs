@@ -1,4 +1,6 @@
 //! Predicts findings from the manifests alone, and has the questions that such rules ask of them.
+//!
+//! The questions are methods of [`Facts`]. In their docs, "this Redis" is the Redis under test.
 
 mod cluster;
 mod group;
@@ -8,8 +10,8 @@ mod tests;
 
 use crate::{
     manifest::{
-        Ends, Index, Object, Roles, Source, Workload,
-        applications::{Applications, FaultKind, Usage},
+        Ends, Index, LooseEnd, Object, Roles, Source, Workload,
+        applications::{Applications, Connection, FaultKind, Usage},
         json, on_all_cores,
         roles::{Command, Redis, Server, commands_of},
     },
@@ -20,158 +22,196 @@ use crate::{
     verdicts::{finding::Finding, outlook::Outlook},
 };
 use serde_json::Value;
+use std::collections::BTreeSet;
 
-/// The predictions for each Redis of a set.
+/// Returns the predicted findings for each Redis of a set.
 pub(crate) fn check(
     set: &Index<'_>,
     roles: &Roles,
     usage: impl Fn(&Redis) -> Usage,
 ) -> Vec<Finding> {
-    predict(set, roles, usage).0
+    let (findings, _outlooks) = predict(set, roles, usage);
+    findings
 }
 
-/// The same, with what each Redis keeps and who reaches it.
+/// Like [`check`], but also returns the outlook of each Redis: which data it keeps and which
+/// clients reach it.
 pub(crate) fn predict(
     set: &Index<'_>,
     roles: &Roles,
     usage: impl Fn(&Redis) -> Usage,
 ) -> (Vec<Finding>, Vec<Outlook>) {
-    let (ends, all) = (
-        Ends::of(set, roles),
-        Vec::from_iter(roles.redis.iter().map(|redis| (redis, usage(redis)))),
-    );
-    let of_each = on_all_cores(&all, |(redis, usage)| {
-        let (facts, mut predicted) = (Facts::new(set, roles, redis, usage), Vec::new());
-        let is_running = redis.server.replicas != Some(0);
-        let loose = ends.loose(redis);
-        for rule in Rule::all().filter(|_| is_running) {
-            let of_ends = loose.iter().filter_map(|end| (rule.explain_end)(&facts, end));
-            predicted.extend(
-                (rule.predict)(&facts)
-                    .into_iter()
-                    .chain((rule.check)(&facts))
-                    .chain(of_ends)
-                    .map(|found| (rule, found)),
-            );
-        }
-        let (outlook, mut drafts) =
-            (facts.object().map(|object| outlook::of(&facts, object, &predicted)), Vec::new());
-        for (rule, explanation) in predicted {
-            Draft::new(rule, explanation.predicted()).add_to(&mut drafts);
-        }
-        (if is_running { conclude(&facts, drafts, None) } else { Vec::new() }, outlook)
+    let ends = Ends::of(set, roles);
+    let usages: Vec<(&Redis, Usage)> =
+        roles.redis.iter().map(|redis| (redis, usage(redis))).collect();
+    let predictions = on_all_cores(&usages, |(redis, usage)| {
+        predict_for_redis(&Facts::new(set, roles, redis, usage), &ends.loose(redis))
     });
-    let (findings, outlooks): (Vec<_>, Vec<_>) = of_each.into_iter().unzip();
-    let mut findings: Vec<Finding> = findings.into_iter().flatten().collect();
-    if roles.redis.is_empty() {
-        let strays = roles
-            .sentinels
-            .iter()
-            .filter_map(|sentinel| sentinel_monitors_wrong_address::stray(set, sentinel));
-        findings.extend(strays.map(|stray| {
-            Draft::new(&sentinel_monitors_wrong_address::RULE, stray.predicted()).finish()
-        }));
+
+    let mut findings = Vec::new();
+    let mut outlooks = Vec::new();
+    for prediction in predictions {
+        findings.extend(prediction.findings);
+        outlooks.extend(prediction.outlook);
     }
+    if roles.redis.is_empty() {
+        findings.extend(check_sentinels_without_redis(set, roles));
+    }
+
     // Several Redis may share their Sentinels.
-    let mut seen = std::collections::BTreeSet::new();
-    findings.retain(|finding| {
+    let mut seen = BTreeSet::new();
+    findings.retain(|finding: &Finding| {
         seen.insert((finding.id.clone(), finding.subject.clone(), finding.place.clone()))
     });
-    (findings, outlooks.into_iter().flatten().collect())
+    (findings, outlooks)
 }
 
-/// The clients of a set without a Redis whose host is a bare name that nothing in the set has.
+struct RedisPrediction {
+    findings: Vec<Finding>,
+    /// `None` if the set lacks the workload of the Redis.
+    outlook: Option<Outlook>,
+}
+
+fn predict_for_redis(facts: &Facts<'_>, loose_ends: &[LooseEnd<'_>]) -> RedisPrediction {
+    let is_running = facts.redis.server.replicas != Some(0);
+    let predicted = if is_running { apply_rules(facts, loose_ends) } else { Vec::new() };
+    let outlook = facts.object().map(|object| outlook::of(facts, object, &predicted));
+
+    let mut drafts = Vec::new();
+    for (rule, explanation) in predicted {
+        Draft::new(rule, explanation.predicted()).add_to(&mut drafts);
+    }
+    let findings = if is_running { conclude(facts, drafts, None) } else { Vec::new() };
+    RedisPrediction { findings, outlook }
+}
+
+/// Returns each prediction of each rule, with that rule.
+fn apply_rules(
+    facts: &Facts<'_>,
+    loose_ends: &[LooseEnd<'_>],
+) -> Vec<(&'static Rule, Explanation)> {
+    let mut predicted = Vec::new();
+    for rule in Rule::all() {
+        let mut explanations = (rule.predict)(facts);
+        explanations.extend((rule.check)(facts));
+        explanations.extend(loose_ends.iter().filter_map(|end| (rule.explain_end)(facts, end)));
+        predicted.extend(explanations.into_iter().map(|explanation| (rule, explanation)));
+    }
+    predicted
+}
+
+/// Reports the Sentinels of a set without a Redis that monitor a host which does not exist.
+fn check_sentinels_without_redis(set: &Index<'_>, roles: &Roles) -> Vec<Finding> {
+    let rule = &sentinel_monitors_wrong_address::RULE;
+    roles
+        .sentinels
+        .iter()
+        .filter_map(|sentinel| sentinel_monitors_wrong_address::stray(set, sentinel))
+        .map(|explanation| Draft::new(rule, explanation.predicted()).finish())
+        .collect()
+}
+
+/// Checks a set without a Redis. Reports each client whose host is a bare name, such as `redis`,
+/// that nothing in the set has.
 pub(crate) fn without_redis(set: &Index<'_>, applications: &Applications) -> Vec<Finding> {
-    let rule = &connections::HOST_NOT_FOUND;
-    let unserved = applications.connections.iter().filter_map(|connection| {
-        let (client, host) =
-            (set.get(&connection.workload)?, connection.address.split(':').next()?);
-        let is_bare = host.starts_with(char::is_alphabetic)
-            && !host.contains(['.', ','])
-            && host != "localhost";
-        // Docker's names are all known. In a cluster, a namespace without a Redis counts as the
-        // outside.
-        let is_missing = connection
-            .fault
-            .as_ref()
-            .map_or(connection.is_external && !client.is_of_compose(), |fault| {
-                fault.kind == FaultKind::Host
-            });
-        if !is_bare || !is_missing || set.named("Service", client.namespace(), host).is_some() {
-            return None;
-        }
-        let (name, address, setting) =
-            (connection.client(), &connection.address, &connection.setting);
-        let why = format!(
-            "{name} cannot use {address} ({setting}): these files have no Redis, and nothing \
-             named {host}"
-        );
-        let explanation =
-            Explanation { subject: connection.workload.to_string(), why, ..Explanation::default() };
-        let explanation = explanation
-            .at(connection.place.clone())
-            .fix(format!("Add a Redis named {host}, or correct the address."));
-        let explanation = explanation.rests_on(Source::inferred(
-            "the application uses this host and no other files deploy it",
-        ));
-        Some(
-            Draft::new(rule, explanation.hint_if(client.development().is_some()).predicted())
-                .finish(),
-        )
-    });
-    unserved.collect()
+    applications
+        .connections
+        .iter()
+        .filter_map(|connection| report_missing_host(set, connection))
+        .collect()
+}
+
+fn report_missing_host(set: &Index<'_>, connection: &Connection) -> Option<Finding> {
+    let client = set.get(&connection.workload)?;
+    let host = connection.address.split(':').next()?;
+    let is_bare_name =
+        host.starts_with(char::is_alphabetic) && !host.contains(['.', ',']) && host != "localhost";
+    // Docker's names are all known. In a cluster, a namespace without a Redis counts as the
+    // outside.
+    let is_missing = match &connection.fault {
+        Some(fault) => fault.kind == FaultKind::Host,
+        None => connection.is_external && !client.is_of_compose(),
+    };
+    if !is_bare_name || !is_missing || set.named("Service", client.namespace(), host).is_some() {
+        return None;
+    }
+
+    let name = connection.client();
+    let Connection { address, setting, .. } = connection;
+    let why = format!(
+        "{name} cannot use {address} ({setting}): these files have no Redis, and nothing named \
+         {host}"
+    );
+    let subject = connection.workload.to_string();
+    let explanation = Explanation { subject, why, ..Explanation::default() }
+        .at(connection.place.clone())
+        .fix(format!("Add a Redis named {host}, or correct the address."))
+        .rests_on(Source::inferred("the application uses this host and no other files deploy it"))
+        .hint_if(client.development().is_some())
+        .predicted();
+    Some(Draft::new(&connections::HOST_NOT_FOUND, explanation).finish())
 }
 
 impl<'a> Facts<'a> {
-    /// Blames the Redis under test.
+    /// Returns an explanation that blames this Redis and points at its container.
     pub(super) fn warn(&self, why: impl Into<String>) -> Explanation {
         Explanation::new(&self.redis.server, why)
     }
 
-    /// Its workload.
+    /// Returns the workload of this Redis.
     pub(super) fn object(&self) -> Option<&'a Object> {
         self.set.get(&self.redis.server.id.workload)
     }
 
-    /// A field of its container, or else of its pod.
+    /// Returns a field of the Redis container, or else of its pod spec.
     pub(super) fn value(&self, field: &str) -> Option<&'a Value> {
-        let (server, object) = (&self.redis.server, self.object()?);
+        let server = &self.redis.server;
+        let object = self.object()?;
         object
             .at(&[&server.id.pointer, "/", field].concat())
             .or_else(|| object.at(&[Workload::of(object)?.template, "/spec/", field].concat()))
     }
 
-    /// Blames the line of such a field.
+    /// Like [`Self::warn`], but points at a field of the container or the pod.
     pub(super) fn warn_at(&self, field: &str, why: impl Into<String>) -> Explanation {
         self.warn(why).at(self.field(&self.redis.server, field))
     }
 
-    /// Blames the line of a setting, or the config file that lacks it.
+    /// Like [`Self::warn`], but points at a setting, or at the config file that lacks it.
     pub(super) fn warn_of(&self, setting: &str, why: impl Into<String>) -> Explanation {
         self.warn(why).at(self.redis.server.place_of_setting(setting))
     }
 
-    /// A setting's value, or `default`; `None` if only the running container knows.
+    /// Returns the value of a setting, or `default` if it is not set. `None` if the value is only
+    /// known at run time.
     pub(super) fn known(&self, name: &str, default: &'a str) -> Option<&'a str> {
         let config = &self.redis.server.config;
-        let value = config.value(name).or(self.redis.hidden_start.is_none().then_some(default));
-        value.filter(|_| config.unknown(name).is_none())
+        if config.unknown(name).is_some() {
+            return None;
+        }
+        match config.value(name) {
+            Some(value) => Some(value),
+            // The part of the start that we cannot read may set it.
+            None if self.redis.hidden_start.is_some() => None,
+            None => Some(default),
+        }
     }
 
-    /// How it is known that Redis starts with the settings that were read.
+    /// Returns the source of the fact that Redis starts with the settings that were read.
     pub(super) fn start_source(&self) -> Source {
-        let is_plain =
+        let is_fully_read =
             self.redis.hidden_start.is_none() && !self.redis.server.config.has_unknown_lines();
-        Source::written_if(is_plain, "nothing changes its settings at the start")
+        Source::written_if(is_fully_read, "nothing changes its settings at the start")
             .max(Self::image_source(&self.redis.server))
     }
 
-    /// How it is known what the image of a server does.
+    /// Returns the source of the fact that the server's image behaves like the official one.
     pub(super) fn image_source(server: &Server) -> Source {
         Source::written_if(server.id.image.is_official(), "its image starts like the official one")
     }
 
-    /// How the number of pods of a server is known. Compose takes it from its command line too.
+    /// Returns the source of the server's number of pods. Compose also takes that number from its
+    /// command line.
     pub(super) fn scale_source(&self, server: &Server) -> Source {
         Source::written_if(
             !self.is_compose(server) && server.replicas > Some(1),
@@ -179,40 +219,39 @@ impl<'a> Facts<'a> {
         )
     }
 
-    /// Whether it has a password or ACL users, or may have them.
+    /// Whether this Redis has a password or ACL users, or may have them.
     pub(super) fn has_login(&self) -> bool {
-        self.known("requirepass", "") != Some("")
-            || ["user", "aclfile"]
-                .iter()
-                .any(|name| self.redis.server.config.setting(name).is_some())
+        let config = &self.redis.server.config;
+        let may_have_password = self.known("requirepass", "") != Some("");
+        may_have_password || ["user", "aclfile"].iter().any(|name| config.setting(name).is_some())
     }
 
-    /// Whether the append-only file and snapshots are on; `None` if only the running container
-    /// knows.
+    /// Returns whether the append-only file is on, and whether snapshots are on. `None` if that is
+    /// only known at run time.
     pub(super) fn persistence(&self) -> Option<(bool, bool)> {
         let append_only = self.known("appendonly", "no")?.eq_ignore_ascii_case("yes");
-        let saves = !self.redis.server.config.saves().is_empty();
-        (append_only || self.known("save", "").is_some()).then_some((append_only, saves))
+        if !append_only && self.known("save", "").is_none() {
+            return None;
+        }
+        let saves_snapshots = !self.redis.server.config.saves().is_empty();
+        Some((append_only, saves_snapshots))
     }
 
     /// Whether `shutdown-on-sigterm` has this flag, such as `nosave`.
     pub(super) fn has_shutdown_flag(&self, flag: &str) -> bool {
-        let values = self
-            .redis
-            .server
-            .config
-            .setting("shutdown-on-sigterm")
-            .into_iter()
-            .flat_map(|setting| &setting.values);
-        values.flat_map(|value| value.split(' ')).any(|word| word == flag)
+        let Some(setting) = self.redis.server.config.setting("shutdown-on-sigterm") else {
+            return false;
+        };
+        setting.values.iter().flat_map(|value| value.split(' ')).any(|word| word == flag)
     }
 
-    /// Whether it writes files to a volume that outlives the pod.
+    /// Whether this Redis writes files to a volume that outlives the pod.
     pub(super) fn is_persistent(&self) -> bool {
         self.redis.data.volume.outlives_the_pod()
             && self.persistence().is_some_and(|(append_only, saves)| append_only || saves)
     }
 
+    /// Returns the number of pods of this Redis. A workload with one pod per node counts as one.
     pub(super) fn pods(&self) -> u64 {
         self.redis.server.replicas.unwrap_or(1)
     }
@@ -230,7 +269,7 @@ impl<'a> Facts<'a> {
             || container.workload.containers().any(|other| other.init)
     }
 
-    /// Whether its workload has several pods in Kubernetes that hold copies of each other.
+    /// Whether this Redis has several Kubernetes pods that hold copies of each other.
     pub(super) fn is_replicated(&self) -> bool {
         let has_copies = self.redis.replicates
             || self.is_watched()
@@ -238,19 +277,25 @@ impl<'a> Facts<'a> {
         self.pods() > 1 && has_copies && !self.is_compose(&self.redis.server)
     }
 
-    /// Whether a probe, such as `livenessProbe`, passes only on `PONG`; `None` if there is none or
-    /// a script decides.
+    /// Whether a probe, such as `livenessProbe`, passes only on `PONG`. `None` if there is no such
+    /// probe, or a script decides.
     pub(super) fn needs_pong(&self, probe: &str) -> Option<bool> {
         let commands = self.probe_commands(probe);
-        let is_given = |word: &str| commands.iter().any(|command| command.is_given(word));
+        let mentions = |word: &str| commands.iter().any(|command| command.is_given(word));
         let ping =
             commands.iter().find(|command| command.is_redis_cli() && command.is_given("ping"));
-        match ping.filter(|_| !is_given("LOADING")) {
-            Some(ping) => Some(is_given("PONG") || ping.has_argument("-e")),
-            None => self.value(probe)?.get("tcpSocket").map(|_| false),
+        if let Some(ping) = ping
+            && !mentions("LOADING")
+        {
+            // With `-e`, `redis-cli` fails at an error reply.
+            return Some(mentions("PONG") || ping.has_argument("-e"));
         }
+
+        let is_tcp_probe = self.value(probe)?.get("tcpSocket").is_some();
+        if is_tcp_probe { Some(false) } else { None }
     }
 
+    /// Returns the commands that an `exec` probe runs. Empty for any other probe.
     pub(super) fn probe_commands(&self, probe: &str) -> Vec<Command> {
         self.value(probe)
             .map(|probe| commands_of(json::list(probe, "/exec/command")))

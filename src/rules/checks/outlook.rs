@@ -1,5 +1,8 @@
-//! Says in one line what a Redis keeps and who reaches it. What the manifests leave to a run is
-//! unknown.
+//! Builds the outlook of a Redis: one line that says which data it keeps and which clients reach
+//! it.
+//!
+//! The outlook comes from the manifests alone. Anything that only a run can show is reported as
+//! unknown, with the reason.
 
 use crate::{
     base::assumption::{Claim, Topic, hold},
@@ -20,37 +23,105 @@ use crate::{
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// A restart, a kill and a rollout.
+/// The events that an outlook covers: a restart, a kill and a rollout.
 const EVENTS: [Event; 3] = [Event::ContainerTerminated, Event::ContainerKilled, Event::Rollout];
+/// The events at which Redis stops gracefully.
+const GRACEFUL_STOPS: &[Event] = &[Event::ContainerTerminated, Event::Rollout];
+/// The events that replace the pod.
+const NEW_POD: &[Event] = &[Event::Rollout];
+
+/// A long list of clients is cut to this many names.
 const MOST_CLIENTS: usize = 2;
 
-/// What is kept at each of [`EVENTS`].
-struct Keeps {
-    kept: [Kept; 3],
-    /// What it writes, and where: `snapshots on an emptyDir`.
-    files: String,
-    /// Why the first of the unknown ones is unknown.
+/// Returns the outlook of a Redis. `object` is its workload, and `predicted` holds the predictions
+/// of the rules for it.
+pub(super) fn of(
+    facts: &Facts<'_>,
+    object: &Object,
+    predicted: &[(&Rule, Explanation)],
+) -> Outlook {
+    let retention = predict_retention(facts, object, predicted);
+    let event_names = if !object.is_of_compose() {
+        ["a container restart", "a kill", "a rollout"]
+    } else if object.has_data_in_container() {
+        ["a recreate", "a kill", "`down`"]
+    } else {
+        ["a restart", "a kill", "`down`"]
+    };
+
+    let clients = ClientGroups::new(facts);
+    let is_exposed = predicted.iter().any(|(rule, _)| rule.category == Category::OpenPort);
+    let reach = describe_reach(facts, object, &clients, is_exposed);
+
+    let redis = object.subject();
+    Outlook {
+        text: format!("{redis}: {}; {reach}", retention.describe(event_names)),
+        redis,
+        restart: retention.restart,
+        kill: retention.kill,
+        rollout: retention.rollout,
+        clients: clients.reaching.into_iter().map(str::to_owned).collect(),
+    }
+}
+
+/// How much data a Redis keeps at each of [`EVENTS`].
+struct DataRetention {
+    restart: Kept,
+    kill: Kept,
+    rollout: Kept,
+    /// Which files Redis writes, and where: `snapshots on an emptyDir`.
+    storage: String,
+    /// The first reason why the result of an event is unknown.
     doubt: Option<String>,
 }
 
-impl Keeps {
-    /// Takes back that data is kept at these events.
-    fn doubt(&mut self, events: &[Event], why: impl Fn() -> String) {
-        let doubted = self
-            .kept
-            .iter_mut()
-            .zip(EVENTS)
-            .filter(|(kept, event)| **kept != Kept::Nothing && events.contains(event));
-        for (kept, _) in doubted {
-            *kept = Kept::Unknown;
-            self.doubt.get_or_insert_with(&why);
+impl DataRetention {
+    fn nothing(storage: &str) -> Self {
+        Self {
+            restart: Kept::Nothing,
+            kill: Kept::Nothing,
+            rollout: Kept::Nothing,
+            storage: storage.into(),
+            doubt: None,
         }
     }
 
-    /// Takes back what an ignored field can decide, and names those that it may rest on.
-    fn hold_against_records(&mut self, object: &Object) {
+    fn unknown(why: String) -> Self {
+        Self {
+            restart: Kept::Unknown,
+            kill: Kept::Unknown,
+            rollout: Kept::Unknown,
+            storage: String::new(),
+            doubt: Some(why),
+        }
+    }
+
+    /// Makes the result of these events unknown, except where Redis keeps nothing anyway.
+    fn mark_unknown(&mut self, events: &[Event], why: &str) {
+        let results = [&mut self.restart, &mut self.kill, &mut self.rollout];
+        for (kept, event) in results.into_iter().zip(EVENTS) {
+            if *kept != Kept::Nothing && events.contains(&event) {
+                *kept = Kept::Unknown;
+                self.doubt.get_or_insert_with(|| why.to_owned());
+            }
+        }
+    }
+
+    /// Makes each loss unknown, because a replica may have the data.
+    fn allow_for_failover(&mut self) {
+        for kept in [&mut self.restart, &mut self.kill, &mut self.rollout] {
+            if *kept != Kept::All {
+                *kept = Kept::Unknown;
+                self.doubt = Some(format!("{}, and a replica may take over", self.storage));
+            }
+        }
+    }
+
+    /// Makes each result unknown that an ignored field of the workload can decide, and names the
+    /// ignored fields that the other results may rest on.
+    fn allow_for_ignored_fields(&mut self, object: &Object) {
         let records = object.ignored_fields();
-        let needs_last_save = self.kept[1] != Kept::All;
+        let needs_last_save = self.kill != Kept::All;
         let mut ignored = BTreeSet::new();
         for event in EVENTS {
             let topics: &[Topic] = match (event.spec().graceful, needs_last_save) {
@@ -59,182 +130,187 @@ impl Keeps {
                 (true, true) => &[Topic::Start, Topic::Stop, Topic::LastSave],
             };
             match hold(Claim::Pass, topics, &records) {
-                Ok(named) => {
-                    ignored.extend(named.into_iter().map(|record| record.subject.as_str()));
+                Ok(relevant) => {
+                    ignored.extend(relevant.into_iter().map(|record| record.subject.as_str()));
                 }
                 Err(record) => {
-                    self.doubt(&[event], || format!("{} may change that", record.subject));
+                    self.mark_unknown(&[event], &format!("{} may change that", record.subject));
                 }
             }
         }
+
         if !ignored.is_empty() {
-            self.files =
-                format!("{}, ignoring {}", self.files, enumeration(&Vec::from_iter(ignored)));
+            let fields = join_with_and(&Vec::from_iter(ignored));
+            self.storage = format!("{}, ignoring {}", self.storage, fields);
         }
     }
 
+    /// Returns a text such as
     /// `keeps all at a restart and a kill, nothing at a rollout (append-only file on an emptyDir)`.
-    fn text(&self, names: [&str; 3]) -> String {
-        let events = |wanted: Kept| {
-            let named: Vec<&str> = names
-                .into_iter()
-                .zip(self.kept)
-                .filter(|(_, kept)| *kept == wanted)
-                .map(|(name, _)| name)
-                .collect();
-            (!named.is_empty()).then(|| enumeration(&named))
-        };
+    /// `event_names` has the order of [`EVENTS`].
+    fn describe(&self, event_names: [&str; 3]) -> String {
         let amounts = [
             (Kept::All, "all"),
             (Kept::LastSnapshot, "its last snapshot"),
             (Kept::Nothing, "nothing"),
         ];
-        let known: Vec<String> = amounts
-            .into_iter()
-            .filter_map(|(kept, amount)| Some(format!("{amount} at {}", events(kept)?)))
-            .collect();
+        let mut known = Vec::new();
+        for (kept, amount) in amounts {
+            if let Some(events) = self.events_with(kept, event_names) {
+                known.push(format!("{amount} at {events}"));
+            }
+        }
+
         let why = self.doubt.as_deref().unwrap_or_default();
         if known.is_empty() {
             return format!("what it keeps is unknown ({why})");
         }
-        let unknown = events(Kept::Unknown).map(|events| format!(", unknown at {events} ({why})"));
-        format!("keeps {} ({}){}", known.join(", "), self.files, unknown.unwrap_or_default())
+        let unknown = match self.events_with(Kept::Unknown, event_names) {
+            Some(events) => format!(", unknown at {events} ({why})"),
+            None => String::new(),
+        };
+        format!("keeps {} ({}){}", known.join(", "), self.storage, unknown)
+    }
+
+    /// Lists the events that have this result. `None` if there are none.
+    fn events_with(&self, result: Kept, event_names: [&str; 3]) -> Option<String> {
+        let names: Vec<&str> = event_names
+            .into_iter()
+            .zip([self.restart, self.kill, self.rollout])
+            .filter(|(_, kept)| *kept == result)
+            .map(|(name, _)| name)
+            .collect();
+        if names.is_empty() { None } else { Some(join_with_and(&names)) }
     }
 }
 
-/// `a, b and c`.
-fn enumeration(items: &[&str]) -> String {
+/// Returns `a, b and c`.
+fn join_with_and(items: &[&str]) -> String {
     match items {
         [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
         _ => items.concat(),
     }
 }
 
-/// `predicted` is what the rules have found for this Redis.
-pub(super) fn of(
+fn predict_retention(
     facts: &Facts<'_>,
     object: &Object,
     predicted: &[(&Rule, Explanation)],
-) -> Outlook {
-    let keeps = keeps(facts, object, predicted).unwrap_or_else(|why| Keeps {
-        kept: [Kept::Unknown; 3],
-        files: String::new(),
-        doubt: Some(why),
-    });
-    let names = match object.is_of_compose() {
-        true if object.has_data_in_container() => ["a recreate", "a kill", "`down`"],
-        true => ["a restart", "a kill", "`down`"],
-        false => ["a container restart", "a kill", "a rollout"],
-    };
-    let (clients, reach) =
-        reach(facts, object, predicted.iter().any(|(rule, _)| rule.category == Category::OpenPort));
-    let (redis, [restart, kill, rollout]) = (object.subject(), keeps.kept);
-    Outlook {
-        text: format!("{redis}: {}; {reach}", keeps.text(names)),
-        redis,
-        restart,
-        kill,
-        rollout,
-        clients,
+) -> DataRetention {
+    if let Some(why) = why_unpredictable(facts, object, predicted) {
+        return DataRetention::unknown(why);
     }
-}
+    let Some(mut retention) = retention_by_settings(facts, object) else {
+        return DataRetention::unknown("the files do not show its settings or its volume".into());
+    };
 
-/// The error says why nothing is known.
-fn keeps(
-    facts: &Facts<'_>,
-    object: &Object,
-    predicted: &[(&Rule, Explanation)],
-) -> Result<Keeps, String> {
-    let (redis, server) = (facts.redis, &facts.redis.server);
-    let is_fatal = |(rule, found): &&(&Rule, Explanation)| {
-        found.impact == Impact::Failure
-            && !rule.category.is_loss()
-            && found.subject == server.id.workload.to_string()
-    };
-    let is_elsewhere = |host: &String| !host.contains('$') && !server.is_behind(host);
-    match predicted.iter().find(is_fatal) {
-        Some((rule, _)) => return Err(format!("see {}", rule.id)),
-        None if server.replicas == Some(0) => return Err("it has 0 replicas".into()),
-        None if object.is_of_compose() && object.obstacle().is_some() => {
-            return Err("it was not tested".into());
-        }
-        None if redis.is_cluster() => return Err("its cluster must form again".into()),
-        None if redis.replicates
-            && (facts.pods() == 1 || server.configured_masters().any(is_elsewhere)) =>
-        {
-            return Err("it copies its master".into());
-        }
-        None => {}
-    }
-    let mut keeps =
-        of_files(facts, object).ok_or("the files do not show its settings or its volume")?;
-    if redis.replicates
-        || facts.is_watched()
-        || facts.pods() > 1 && facts.known("replicaof", "").is_none()
-    {
-        for kept in keeps.kept.iter_mut().filter(|kept| **kept != Kept::All) {
-            *kept = Kept::Unknown;
-            keeps.doubt = Some(format!("{}, and a replica may take over", keeps.files));
-        }
+    if may_have_replicas(facts) {
+        retention.allow_for_failover();
     }
     for (rule, _) in predicted {
-        keeps.doubt(rule.doubts, || format!("see {}", rule.id));
+        retention.mark_unknown(rule.doubts, &format!("see {}", rule.id));
     }
-    keeps.hold_against_records(object);
-    for (events, why) in doubts(facts, object, keeps.kept[1] == Kept::LastSnapshot) {
-        keeps.doubt(events, || why.to_owned());
-    }
-    Ok(keeps)
+    retention.allow_for_ignored_fields(object);
+    add_unreported_doubts(facts, object, &mut retention);
+    retention
 }
 
-/// What no rule reports, and still leaves these events to a run.
-fn doubts(
+/// Returns the reason why nothing can be said about the data of this Redis, if there is one.
+fn why_unpredictable(
     facts: &Facts<'_>,
     object: &Object,
-    needs_last_save: bool,
-) -> impl Iterator<Item = (&'static [Event], &'static str)> + use<> {
-    const ALL: &[Event] = &EVENTS;
-    const STOPS: &[Event] = &[Event::ContainerTerminated, Event::Rollout];
-    const NEW_POD: &[Event] = &[Event::Rollout];
-    let (server, data) = (&facts.redis.server, &facts.redis.data);
-    let mount = object.at(&data.mount).unwrap_or(&Value::Null);
-    let has_own_names = ["dbfilename", "appendfilename", "appenddirname"]
+    predicted: &[(&Rule, Explanation)],
+) -> Option<String> {
+    let redis = facts.redis;
+    let server = &redis.server;
+    for (rule, explanation) in predicted {
+        let is_fatal = explanation.impact == Impact::Failure && !rule.category.is_loss();
+        if is_fatal && explanation.subject == server.id.workload.to_string() {
+            return Some(format!("see {}", rule.id));
+        }
+    }
+
+    let is_elsewhere = |host: &String| !host.contains('$') && !server.is_behind(host);
+    if server.replicas == Some(0) {
+        Some("it has 0 replicas".into())
+    } else if object.is_of_compose() && object.obstacle().is_some() {
+        Some("it was not tested".into())
+    } else if redis.is_cluster() {
+        Some("its cluster must form again".into())
+    } else if redis.replicates
+        && (facts.pods() == 1 || server.configured_masters().any(is_elsewhere))
+    {
+        Some("it copies its master".into())
+    } else {
+        None
+    }
+}
+
+fn may_have_replicas(facts: &Facts<'_>) -> bool {
+    if facts.redis.replicates || facts.is_watched() {
+        return true;
+    }
+    facts.pods() > 1 && facts.known("replicaof", "").is_none()
+}
+
+/// Makes results unknown for reasons that no rule reports. The first reason that applies is shown.
+fn add_unreported_doubts(facts: &Facts<'_>, object: &Object, retention: &mut DataRetention) {
+    let server = &facts.redis.server;
+    let data = &facts.redis.data;
+    let needs_last_save = retention.kill == Kept::LastSnapshot;
+    let scripts = facts.scripts(server);
+    // The scripts of other images call programs of those images.
+    let own_script = if server.id.image.is_official() { scripts.last() } else { None };
+
+    let is_shareable = matches!(data.volume, Volume::Claim { .. } | Volume::HostPath { .. });
+    if facts.pods() > 1 && is_shareable {
+        retention.mark_unknown(&EVENTS, "several servers may write the same files");
+    }
+    if facts.value("lifecycle/postStart").is_some() {
+        retention.mark_unknown(&EVENTS, "a hook runs at its start");
+    }
+    if own_script.is_some_and(|script| may_change_data(facts, script)) {
+        retention.mark_unknown(&EVENTS, "its start script may change its data");
+    }
+
+    if needs_last_save && may_skip_last_save(facts, own_script) {
+        retention.mark_unknown(GRACEFUL_STOPS, "it may not save when it stops");
+    }
+
+    if may_be_on_host_path(facts) {
+        retention.mark_unknown(NEW_POD, "it may move to another node");
+    }
+    if facts.usage.restore.is_some() {
+        retention.mark_unknown(NEW_POD, "a backup may replace its data");
+    }
+    if !object.is_of_compose()
+        && scripts.iter().any(|script| script.is_init && may_change_data(facts, script))
+    {
+        retention.mark_unknown(NEW_POD, "an init container mounts its data");
+    }
+
+    let has_unknown_file_names = ["dbfilename", "appendfilename", "appenddirname"]
         .iter()
         .any(|name| server.config.unknown(name).is_some());
-    let scripts = facts.scripts(server);
-    let has_init = !object.is_of_compose()
-        && scripts.iter().any(|script| script.is_init && may_change_data(facts, script));
-    // The scripts of other images call programs of those images.
-    let own = scripts.last().filter(|_| server.id.image.is_official());
-    let may_skip_last_save = || {
-        facts.start_source() != Source::Written
-            || own.and_then(Script::parent_of_redis) != Some(Parent::None)
-            || ["lifecycle/preStop", "lifecycle/stopSignal"]
-                .iter()
-                .any(|field| facts.value(field).is_some())
-            || facts.value("terminationGracePeriodSeconds").is_some_and(|seconds| *seconds == 0)
-    };
-    let is_shared =
-        facts.pods() > 1 && matches!(data.volume, Volume::Claim { .. } | Volume::HostPath { .. });
-    let all = [
-        (is_shared, ALL, "several servers may write the same files"),
-        (facts.value("lifecycle/postStart").is_some(), ALL, "a hook runs at its start"),
-        (
-            own.is_some_and(|script| may_change_data(facts, script)),
-            ALL,
-            "its start script may change its data",
-        ),
-        (needs_last_save && may_skip_last_save(), STOPS, "it may not save when it stops"),
-        (may_be_on_host_path(facts), NEW_POD, "it may move to another node"),
-        (facts.usage.restore.is_some(), NEW_POD, "a backup may replace its data"),
-        (has_init, NEW_POD, "an init container mounts its data"),
-        (
-            has_own_names || !mount["subPathExpr"].is_null(),
-            NEW_POD,
-            "the next pod may read other files",
-        ),
-    ];
-    all.into_iter().filter(|(holds, ..)| *holds).map(|(_, events, why)| (events, why))
+    let mount = object.at(&data.mount).unwrap_or(&Value::Null);
+    if has_unknown_file_names || !mount["subPathExpr"].is_null() {
+        retention.mark_unknown(NEW_POD, "the next pod may read other files");
+    }
+}
+
+/// Whether Redis may stop without saving, although the stop is graceful.
+fn may_skip_last_save(facts: &Facts<'_>, own_script: Option<&Script>) -> bool {
+    if facts.start_source() != Source::Written {
+        return true;
+    }
+
+    let gets_sigterm = own_script.and_then(Script::parent_of_redis) == Some(Parent::None);
+    let has_custom_stop = ["lifecycle/preStop", "lifecycle/stopSignal"]
+        .iter()
+        .any(|field| facts.value(field).is_some());
+    let has_no_grace_period =
+        facts.value("terminationGracePeriodSeconds").is_some_and(|seconds| *seconds == 0);
+    !gets_sigterm || has_custom_stop || has_no_grace_period
 }
 
 fn may_be_on_host_path(facts: &Facts<'_>) -> bool {
@@ -250,33 +326,51 @@ fn may_change_data(facts: &Facts<'_>, script: &Script) -> bool {
         || script.start.iter().any(|command| files.effect_of(command) != Effect::None)
 }
 
-/// What its settings and its volume alone keep; `None` if one of them is unknown.
-fn of_files(facts: &Facts<'_>, object: &Object) -> Option<Keeps> {
-    let (data, is_compose) = (&facts.redis.data, object.is_of_compose());
-    let nothing =
-        |files: &str| Some(Keeps { kept: [Kept::Nothing; 3], files: files.into(), doubt: None });
-    if !is_compose && facts.value("volumeMounts").is_none() {
-        return nothing("no volume");
+/// Returns how much Redis keeps, judging only by its settings and its volume. `None` if one of
+/// them is unknown.
+fn retention_by_settings(facts: &Facts<'_>, object: &Object) -> Option<DataRetention> {
+    if !object.is_of_compose() && facts.value("volumeMounts").is_none() {
+        return Some(DataRetention::nothing("no volume"));
     }
-    let (append_only, saves) = facts.persistence()?;
-    if !append_only && !saves && !facts.has_shutdown_flag("save") {
+
+    let (append_only, saves_snapshots) = facts.persistence()?;
+    if !append_only && !saves_snapshots && !facts.has_shutdown_flag("save") {
         // A hook may save.
-        facts.value("lifecycle/preStop").is_none().then_some(())?;
-        return nothing("persistence is off");
+        if facts.value("lifecycle/preStop").is_some() {
+            return None;
+        }
+        return Some(DataRetention::nothing("persistence is off"));
     }
+
+    let data = &facts.redis.data;
     let is_read_only = data.volume.is_read_only()
         || object.at(&data.mount).is_some_and(|mount| mount["readOnly"] == true);
     // The append-only file has a folder of its own, which may be on another volume.
-    if facts.redis.unknown_dir.is_some()
-        || is_read_only
-        || append_only && data.below.iter().any(|(path, _)| path.contains("appendonly"))
-    {
+    let has_separate_volume =
+        append_only && data.below.iter().any(|(path, _)| path.contains("appendonly"));
+    if facts.redis.unknown_dir.is_some() || is_read_only || has_separate_volume {
         return None;
     }
+
+    retention_on_volume(facts, object, append_only)
+}
+
+/// Returns how much a Redis that writes data files keeps. `None` if its volume is unknown.
+fn retention_on_volume(
+    facts: &Facts<'_>,
+    object: &Object,
+    append_only: bool,
+) -> Option<DataRetention> {
+    let data = &facts.redis.data;
+    let is_compose = object.is_of_compose();
     let volume = match &data.volume {
         Volume::Unknown { .. } => return None,
-        Volume::Container => return nothing(&format!("{} is on no volume", data.dir)),
-        Volume::EmptyDir { memory: true } if is_compose => return nothing("tmpfs"),
+        Volume::Container => {
+            return Some(DataRetention::nothing(&format!("{} is on no volume", data.dir)));
+        }
+        Volume::EmptyDir { memory: true } if is_compose => {
+            return Some(DataRetention::nothing("tmpfs"));
+        }
         Volume::EmptyDir { .. } if object.has_data_in_container() => "no volume".to_owned(),
         Volume::EmptyDir { .. } if is_compose => "an anonymous volume".to_owned(),
         Volume::EmptyDir { .. } => "an emptyDir".to_owned(),
@@ -291,88 +385,139 @@ fn of_files(facts: &Facts<'_>, object: &Object) -> Option<Keeps> {
         Volume::HostPath { .. } => "a hostPath".to_owned(),
         Volume::Other { kind } => format!("a volume of kind {kind}"),
     };
-    let at_a_kill = if append_only { Kept::All } else { Kept::LastSnapshot };
-    let at_a_stop = if facts.has_shutdown_flag("nosave") { at_a_kill } else { Kept::All };
-    let unless = |is_lost: bool| if is_lost { Kept::Nothing } else { at_a_stop };
-    Some(Keeps {
-        kept: [
-            unless(object.has_data_in_container()),
-            at_a_kill,
-            unless(!data.volume.outlives_the_pod()),
-        ],
-        files: format!(
-            "{} on {volume}",
-            if append_only { "append-only file" } else { "snapshots" }
-        ),
+
+    let files = if append_only { "append-only file" } else { "snapshots" };
+    let at_kill = if append_only { Kept::All } else { Kept::LastSnapshot };
+    let at_graceful_stop = if facts.has_shutdown_flag("nosave") { at_kill } else { Kept::All };
+    Some(DataRetention {
+        restart: if object.has_data_in_container() { Kept::Nothing } else { at_graceful_stop },
+        kill: at_kill,
+        rollout: if data.volume.outlives_the_pod() { at_graceful_stop } else { Kept::Nothing },
+        storage: format!("{files} on {volume}"),
         doubt: None,
     })
 }
 
-/// The clients that reach it, and the same in words with the ways in.
-fn reach(facts: &Facts<'_>, object: &Object, is_exposed: bool) -> (Vec<String>, String) {
-    let server = &facts.redis.server;
-    let [mut reaching, mut possible, mut failing, mut switched_off] =
-        [const { BTreeSet::new() }; 4];
-    let connections = facts
-        .usage
-        .connections
-        .iter()
-        .filter(|connection| !connection.is_external && !connection.is_assumed);
-    for Connection { clients, doubtful, workload, dial, fault, .. } in connections {
-        // An env file that other programs have too does not show which of them connects.
-        let (perhaps, clients): (Vec<&String>, Vec<_>) =
-            clients.iter().partition(|client| fault.is_none() && doubtful.contains(*client));
-        possible.extend(perhaps.into_iter().map(String::as_str));
-        let group = match fault {
-            Some(fault) if fault.kind == FaultKind::SwitchedOff => &mut switched_off,
-            Some(fault) if !fault.kind.needs_event() => &mut failing,
-            _ if dial.is_some() || *workload == server.id.workload => &mut reaching,
-            _ => &mut possible,
-        };
-        group.extend(clients.into_iter().map(String::as_str));
-    }
-    let named = |clients: &BTreeSet<&str>| {
-        let more = format!("{} more", clients.len().saturating_sub(MOST_CLIENTS));
-        let shown = if clients.len() > MOST_CLIENTS + 1 { MOST_CLIENTS } else { clients.len() };
-        let names = clients
-            .iter()
-            .copied()
-            .take(shown)
-            .chain((shown < clients.len()).then_some(more.as_str()));
-        (!clients.is_empty()).then(|| enumeration(&names.collect::<Vec<_>>()))
-    };
-    let mut parts = Vec::from_iter(named(&reaching).map(|clients| format!("reached by {clients}")));
-    parts.extend(
-        named(&possible)
-            .filter(|_| reaching.is_empty())
-            .map(|clients| format!("perhaps reached by {clients}")),
-    );
-    parts.extend(named(&failing).map(|clients| format!("{clients} may fail to reach it")));
-    parts.extend(named(&switched_off).map(|clients| format!("switched off in {clients}")));
-    if parts.is_empty() {
-        parts.push(match ServicePort::of_clients(&server.services) {
-            _ if object.is_of_compose() => "no file gives another service its address".into(),
-            Some(service) => {
-                format!("no client in these files names its Service {}", service.key.name)
+/// The names of the clients of a Redis, grouped by whether they reach it.
+#[derive(Default)]
+struct ClientGroups<'a> {
+    reaching: BTreeSet<&'a str>,
+    possible: BTreeSet<&'a str>,
+    failing: BTreeSet<&'a str>,
+    switched_off: BTreeSet<&'a str>,
+}
+
+impl<'a> ClientGroups<'a> {
+    fn new(facts: &Facts<'a>) -> Self {
+        let mut groups = Self::default();
+        for connection in &facts.usage.connections {
+            if connection.is_external || connection.is_assumed {
+                continue;
             }
-            None if server.pod_services(facts.set).is_empty() => "no Service leads to it".into(),
-            None => "no client in these files names it".into(),
-        });
+            let Connection { clients, doubtful, workload, dial, fault, .. } = connection;
+            let is_in_same_workload = *workload == facts.redis.server.id.workload;
+            for client in clients {
+                let group = match fault {
+                    // An env file that other programs have too does not show which of them
+                    // connects.
+                    None if doubtful.contains(client) => &mut groups.possible,
+                    Some(fault) if fault.kind == FaultKind::SwitchedOff => &mut groups.switched_off,
+                    Some(fault) if !fault.kind.needs_event() => &mut groups.failing,
+                    _ if dial.is_some() || is_in_same_workload => &mut groups.reaching,
+                    _ => &mut groups.possible,
+                };
+                group.insert(client.as_str());
+            }
+        }
+        groups
     }
-    let of_pods = server.pod_services(facts.set);
-    let services = server.services.iter().chain(of_pods.iter().map(|(_, service)| service));
-    let mut services = services.filter_map(|service| facts.set.get(&service.key));
-    let is_published = services
+
+    /// Returns one part of the line for each group that is worth showing.
+    fn describe(&self) -> Vec<String> {
+        let mut parts = Vec::new();
+        if let Some(clients) = list_clients(&self.reaching) {
+            parts.push(format!("reached by {clients}"));
+        } else if let Some(clients) = list_clients(&self.possible) {
+            parts.push(format!("perhaps reached by {clients}"));
+        }
+        if let Some(clients) = list_clients(&self.failing) {
+            parts.push(format!("{clients} may fail to reach it"));
+        }
+        if let Some(clients) = list_clients(&self.switched_off) {
+            parts.push(format!("switched off in {clients}"));
+        }
+        parts
+    }
+}
+
+/// Returns `a, b and 2 more`, or `None` if there are no clients.
+fn list_clients(clients: &BTreeSet<&str>) -> Option<String> {
+    if clients.is_empty() {
+        return None;
+    }
+
+    let names: Vec<&str> = clients.iter().copied().collect();
+    if names.len() <= MOST_CLIENTS + 1 {
+        return Some(join_with_and(&names));
+    }
+    let more = format!("{} more", names.len() - MOST_CLIENTS);
+    let mut shown = names[..MOST_CLIENTS].to_vec();
+    shown.push(more.as_str());
+    Some(join_with_and(&shown))
+}
+
+/// Describes which clients reach the Redis, and how open it is to others. `is_exposed` says that a
+/// rule predicts an open port.
+fn describe_reach(
+    facts: &Facts<'_>,
+    object: &Object,
+    clients: &ClientGroups<'_>,
+    is_exposed: bool,
+) -> String {
+    let mut parts = clients.describe();
+    if parts.is_empty() {
+        parts.push(why_no_client(facts, object));
+    }
+
+    if is_exposed || is_open_to_other_machines(facts, object) {
+        parts.push("open to other machines".to_owned());
+    }
+
+    let server = &facts.redis.server;
+    let has_only_tls = server.tls.is_some() && server.port == 0;
+    let needs_certificate = has_only_tls && server.config.is_on("tls-auth-clients", true);
+    if !facts.has_login() && !needs_certificate {
+        parts.push("no password".to_owned());
+    }
+    parts.join("; ")
+}
+
+fn why_no_client(facts: &Facts<'_>, object: &Object) -> String {
+    if object.is_of_compose() {
+        return "no file gives another service its address".into();
+    }
+
+    let server = &facts.redis.server;
+    match ServicePort::of_clients(&server.services) {
+        Some(service) => format!("no client in these files names its Service {}", service.key.name),
+        None if server.pod_services(facts.set).is_empty() => "no Service leads to it".into(),
+        None => "no client in these files names it".into(),
+    }
+}
+
+fn is_open_to_other_machines(facts: &Facts<'_>, object: &Object) -> bool {
+    let server = &facts.redis.server;
+    let pod_services = server.pod_services(facts.set);
+    let is_published = server
+        .services
+        .iter()
+        .chain(pod_services.iter().map(|(_, service)| service))
+        .filter_map(|service| facts.set.get(&service.key))
         .any(|service| matches!(service.str_at("/spec/type"), Some("LoadBalancer" | "NodePort")));
-    let is_on_host = (object.is_on_host()
-        || facts.value("hostNetwork") == Some(&Value::Bool(true)))
-        && facts.known("bind", "") == Some("");
-    parts.extend(
-        (is_exposed || is_published || is_on_host || object.open_port().is_some())
-            .then(|| "open to other machines".to_owned()),
-    );
-    let needs_certificate =
-        server.tls.is_some() && server.port == 0 && server.config.is_on("tls-auth-clients", true);
-    parts.extend((!facts.has_login() && !needs_certificate).then(|| "no password".to_owned()));
-    (reaching.into_iter().map(str::to_owned).collect(), parts.join("; "))
+
+    let uses_host_network =
+        object.is_on_host() || facts.value("hostNetwork") == Some(&Value::Bool(true));
+    let listens_on_host = uses_host_network && facts.known("bind", "") == Some("");
+
+    is_published || listens_on_host || object.open_port().is_some()
 }

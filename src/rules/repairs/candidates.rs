@@ -1,20 +1,24 @@
-//! Guesses which values may give a chart a wanted change, the likeliest first. Only rendering
-//! decides.
+//! Guesses which values may make a chart render a wanted change, the likeliest first.
+//!
+//! The guesses go by the names and types of the values. Only rendering the chart shows whether a
+//! guess is right. In this file, `at` is the JSON pointer of a value, such as `/master/extraFlags`,
+//! and `old` is its content before the change.
 
 use super::wanted::Want;
 use crate::{
     base::redact::names::{CREDENTIALS, mentions},
     manifest::{Change, Difference, Edit, InForce, ManifestSet, pointer},
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Words in the keys of values that protect a Redis, beside those of credentials. No repair changes
-/// them.
-const PROTECTING: [&str; 4] = ["acl", "tls", "ssl", "networkpolic"];
-/// Words in the keys of values for extra settings, and in those of values for something else.
-const SETTINGS: [&str; 6] = ["conf", "flag", "arg", "setting", "opt", "param"];
-const NO_SETTINGS: [&str; 24] = [
+/// such a value.
+const SECURITY_WORDS: [&str; 4] = ["acl", "tls", "ssl", "networkpolic"];
+/// Words in the keys of values that take extra settings.
+const SETTINGS_WORDS: [&str; 6] = ["conf", "flag", "arg", "setting", "opt", "param"];
+/// Words in the keys of values that are for something other than settings.
+const UNRELATED_WORDS: [&str; 24] = [
     "existing",
     "name",
     "annotation",
@@ -40,12 +44,13 @@ const NO_SETTINGS: [&str; 24] = [
     "strategy",
     "command",
 ];
-/// Words in the keys of switches for persistence.
-const PERSISTS: [&str; 8] =
+/// Words in the keys of switches that turn persistence on.
+const PERSISTENCE_ON_WORDS: [&str; 8] =
     ["persist", "durab", "storage", "volume", "pvc", "claim", "aof", "append"];
-const FORGETS: [&str; 3] = ["ephemeral", "emptydir", "disable"];
-/// Parts of a chart that have values of the same names as its Redis.
-const PARTS: [&str; 9] = [
+/// Words in the keys of switches that turn persistence off.
+const PERSISTENCE_OFF_WORDS: [&str; 3] = ["ephemeral", "emptydir", "disable"];
+/// Components of a chart that have values of the same names as its Redis.
+const COMPONENTS: [&str; 9] = [
     "metrics",
     "exporter",
     "sentinel",
@@ -57,315 +62,487 @@ const PARTS: [&str; 9] = [
     "permission",
 ];
 
+// The penalties of the kinds of guesses. A lower penalty is tried first.
+const BEST: u8 = 0;
+const LIKELY: u8 = 1;
+const PLAUSIBLE: u8 = 2;
+const DOUBTFUL: u8 = 4;
+const UNLIKELY: u8 = 5;
+const LAST_RESORT: u8 = 6;
+
+// Added to the penalty of a value that the user has not set.
+const UNREAD_PENALTY: u8 = 1;
+const OTHER_COMPONENT_PENALTY: u8 = 2;
+
+/// The values of a chart by their pointers.
+type ValuesByPointer<'v> = BTreeMap<&'v str, &'v Value>;
+
+/// The source of guesses for one chart and one repair.
 pub(super) struct Candidates<'a> {
     values: &'a InForce<'a>,
-    /// The values that the templates of Redis read.
-    read: BTreeSet<String>,
-    /// The pointers below which the values of its chart are.
+    /// The pointers of the values that the templates of Redis read.
+    read_by_templates: BTreeSet<String>,
+    /// The pointers below which the values of the Redis chart are. It may be a subchart.
     scopes: BTreeSet<&'a str>,
+    /// The edits with which the rule repairs the rendered objects.
     edits: &'a [Edit],
     /// The objects after those edits.
     repaired: &'a ManifestSet,
 }
 
-/// Values to try together, and how unlikely their kind is.
-type Guess = (u8, Vec<Change>);
-
-fn has(text: &str, words: &[&str]) -> bool {
-    let text = text.to_lowercase();
-    words.iter().any(|word| text.contains(word))
+/// Changes of values to try together.
+struct Guess {
+    penalty: u8,
+    changes: Vec<Change>,
 }
 
-/// The last keys of a pointer. Its first may be the name of a subchart, such as `authentik`.
-fn tail(at: &str, keys: usize) -> &str {
-    at.rmatch_indices('/').nth(keys - 1).map_or(at, |(start, _)| &at[start..])
-}
-
-fn letters(text: &str) -> String {
-    text.to_lowercase().replace(|letter: char| !letter.is_alphanumeric(), "")
-}
-
-fn is_unset(value: &Value) -> bool {
-    value.is_null() || *value == ""
-}
-
-fn plain(value: &Value) -> String {
-    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
-}
-
-/// A word in the type of the value that it replaces.
-fn typed(old: &Value, word: &str) -> Value {
-    match (old, word.parse::<u64>()) {
-        (Value::Bool(_), _) if ["yes", "no"].contains(&word) => (word == "yes").into(),
-        (Value::Number(_), Ok(number)) => number.into(),
-        _ => word.into(),
+impl Guess {
+    fn single(penalty: u8, at: &str, new: Value) -> Self {
+        Self { penalty, changes: vec![(at.to_owned(), new)] }
     }
 }
 
+/// Orders guesses: the lowest rank is tried first, and the fields are compared from the top.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct GuessRank {
+    penalty: u8,
+    is_chart_default: bool,
+    lacks_extra_in_name: bool,
+    depth: usize,
+}
+
 impl<'a> Candidates<'a> {
+    /// `templates` holds the scope and the text of each template of Redis.
     pub(super) fn new(
         values: &'a InForce<'a>,
         templates: &'a [(String, String)],
         edits: &'a [Edit],
         repaired: &'a ManifestSet,
     ) -> Self {
-        let read = templates.iter().flat_map(|(scope, text)| {
-            let keys = text.split(".Values.").skip(1).filter_map(|rest| {
-                rest.split(|c: char| !c.is_alphanumeric() && !"._".contains(c)).next()
-            });
-            keys.map(move |key| format!("{scope}/{}", key.replace('.', "/")))
-        });
-        Self {
-            values,
-            read: read.collect(),
-            scopes: templates.iter().map(|(scope, _)| scope.as_str()).collect(),
-            edits,
-            repaired,
+        let ends_key = |letter: char| !letter.is_alphanumeric() && !"._".contains(letter);
+        let mut read_by_templates = BTreeSet::new();
+        for (scope, text) in templates {
+            for rest in text.split(".Values.").skip(1) {
+                let key = rest.split(ends_key).next().unwrap_or_default();
+                read_by_templates.insert(format!("{scope}/{}", key.replace('.', "/")));
+            }
+        }
+
+        let scopes = templates.iter().map(|(scope, _)| scope.as_str()).collect();
+        Self { values, read_by_templates, scopes, edits, repaired }
+    }
+
+    /// Returns the changes to try for one want, the likeliest first. They apply on top of the
+    /// values that were `chosen` for other wants.
+    pub(super) fn of(&self, want: &Want, chosen: &[Change]) -> Vec<Vec<Change>> {
+        let current = self.changeable_values(chosen);
+
+        let mut ranked = Vec::new();
+        for (&at, &old) in &current {
+            for Guess { penalty, changes } in self.guesses_for_value(at, old, want, &current) {
+                let has_effect =
+                    changes.iter().any(|(at, new)| current.get(at.as_str()) != Some(&new));
+                if has_effect {
+                    ranked.push((self.rank(at, penalty, want), changes));
+                }
+            }
+        }
+
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.into_iter().map(|(_, changes)| changes).collect()
+    }
+
+    /// Returns the values that a repair may change, as they are with the `chosen` changes.
+    fn changeable_values<'v>(&'v self, chosen: &'v [Change]) -> ValuesByPointer<'v> {
+        // A template may read a value that has no default.
+        let mut values: ValuesByPointer<'v> =
+            self.read_by_templates.iter().map(|at| (at.as_str(), &Value::Null)).collect();
+        values.extend(self.values.entries.iter().map(|(at, entry)| (at.as_str(), &entry.value)));
+        values.extend(chosen.iter().map(|(at, value)| (at.as_str(), value)));
+        values.retain(|at, _| self.is_in_scope(at) && !is_protected(at));
+        values
+    }
+
+    fn is_in_scope(&self, at: &str) -> bool {
+        self.scopes.is_empty()
+            || self.scopes.iter().any(|scope| at.starts_with(&format!("{scope}/")))
+    }
+
+    fn guesses_for_value(
+        &self,
+        at: &str,
+        old: &Value,
+        want: &Want,
+        current: &ValuesByPointer<'_>,
+    ) -> Vec<Guess> {
+        let mut guesses = Vec::new();
+        match want {
+            Want::Claim { size, .. } => guesses.extend(guess_for_claim(at, old, size, current)),
+            Want::Setting { key, value } => {
+                guesses.extend(self.guesses_from_edits(at, old));
+                if let Some(value) = value {
+                    guesses.extend(self.guesses_for_setting(at, old, &key.name, value));
+                }
+            }
+            Want::Field(field) => {
+                guesses.extend(self.guesses_from_edits(at, old));
+                guesses.extend(self.guesses_for_field(at, old, field));
+            }
+        }
+        guesses
+    }
+
+    fn rank(&self, at: &str, mut penalty: u8, want: &Want) -> GuessRank {
+        let is_set_by_user = self.values.entries.get(at).is_some_and(|entry| entry.is_own);
+        if !is_set_by_user {
+            let is_read = ancestors(at).any(|at| self.read_by_templates.contains(at));
+            if !is_read {
+                penalty += UNREAD_PENALTY;
+            }
+            if self.belongs_to_other_component(at, want) {
+                penalty += OTHER_COMPONENT_PENALTY;
+            }
+        }
+
+        GuessRank {
+            penalty,
+            is_chart_default: !is_set_by_user,
+            lacks_extra_in_name: !contains_any(at, &["extra"]),
+            depth: at.matches('/').count(),
         }
     }
 
-    /// The values to try for one want, on top of those that were chosen for others.
-    pub(super) fn of(&self, want: &Want, chosen: &[Change]) -> Vec<Vec<Change>> {
-        // A template may read a value that has no default.
-        let mut all: BTreeMap<&str, &Value> =
-            self.read.iter().map(|at| (at.as_str(), &Value::Null)).collect();
-        all.extend(self.values.entries.iter().map(|(at, entry)| (at.as_str(), &entry.value)));
-        all.extend(chosen.iter().map(|(at, value)| (at.as_str(), value)));
-        let is_in_scope = |at: &str| {
-            self.scopes.is_empty()
-                || self.scopes.iter().any(|scope| at.starts_with(&format!("{scope}/")))
+    /// Whether the pointer names a component that neither the workload nor the setting names.
+    fn belongs_to_other_component(&self, at: &str, want: &Want) -> bool {
+        let is_meant = |component: &str| {
+            self.values.key.name.contains(component)
+                || matches!(want, Want::Setting { key, .. } if key.name.contains(component))
         };
-        all.retain(|at, _| {
-            is_in_scope(at) && !has(tail(at, 2), &PROTECTING) && !mentions(tail(at, 2), CREDENTIALS)
-        });
-        let of_value = |(&at, &old): (&&str, &&Value)| {
-            let guesses = match want {
-                Want::Claim(_, size) => for_claim(at, old, size, &all),
-                Want::Setting(key, value) => [
-                    self.rewritten(at, old),
-                    self.for_setting(at, old, &key.name, value.as_deref()),
-                ]
-                .concat(),
-                Want::Field(field) => {
-                    [self.rewritten(at, old), self.for_field(at, old, field)].concat()
-                }
-            };
-            guesses
-                .into_iter()
-                .map(|(rank, changes)| (self.rank(at, rank, want), changes))
-                .collect::<Vec<_>>()
-        };
-        let mut guesses: Vec<_> = all.iter().flat_map(of_value).collect();
-        guesses.retain(|(_, changes)| {
-            changes.iter().any(|(at, new)| all.get(at.as_str()) != Some(&new))
-        });
-        guesses.sort_by_key(|(rank, _)| *rank);
-        guesses.into_iter().map(|(_, changes)| changes).collect()
+        COMPONENTS.iter().any(|component| contains_any(at, &[component]) && !is_meant(component))
     }
 
-    fn rank(&self, at: &str, kind: u8, want: &Want) -> impl Ord + Copy + use<> {
-        let is_own = self.values.entries.get(at).is_some_and(|entry| entry.is_own);
-        let is_read = std::iter::successors(Some(at), |at| pointer::parent(at))
-            .any(|at| self.read.contains(at));
-        let is_meant = |part: &str| {
-            self.values.key.name.contains(part)
-                || matches!(want, Want::Setting(key, _) if key.name.contains(part))
-        };
-        let is_foreign = PARTS.iter().any(|part| has(at, &[part]) && !is_meant(part));
-        (
-            kind + u8::from(!is_own) * (u8::from(!is_read) + 2 * u8::from(is_foreign)),
-            !is_own,
-            !has(at, &["extra"]),
-            at.matches('/').count(),
-        )
+    /// Applies the repair's own replacements to a value that holds their text, or that is the very
+    /// word which they replace.
+    fn guesses_from_edits(&self, at: &str, old: &Value) -> Vec<Guess> {
+        let mut guesses = Vec::new();
+
+        let mut rewritten = old.clone();
+        for edit in self.edits {
+            if let Edit::Replace { after, from, to, .. } = edit {
+                rewritten = replace_in_value(&rewritten, after, from, to);
+            }
+        }
+        if rewritten != *old {
+            guesses.push(Guess::single(BEST, at, rewritten));
+        }
+
+        if let Some(word) = self.edits.iter().find_map(|edit| replacement_word(edit, old)) {
+            let new = with_type_of(old, word);
+            if new != *old {
+                guesses.push(Guess::single(LIKELY, at, new));
+            }
+        }
+        guesses
     }
 
-    /// The value with the repair's own replacements, if it holds their text.
-    fn rewritten(&self, at: &str, old: &Value) -> Vec<Guess> {
-        let new = self.edits.iter().fold(old.clone(), |value, edit| match edit {
-            Edit::Replace { after, from, to, .. } => replaced(&value, after, from, to),
-            _ => value,
-        });
-        let words = self.edits.iter().filter_map(|edit| match edit {
-            Edit::Replace { from, to, .. } => from
-                .split(' ')
-                .zip(to.split(' '))
-                .find(|(from, to)| from != to && *from == plain(old)),
-            _ => None,
-        });
-        let all = [(0, new)].into_iter().chain(words.take(1).map(|(_, to)| (1, typed(old, to))));
-        all.filter(|(_, new)| new != old)
-            .map(|(rank, new)| (rank, vec![(at.to_owned(), new)]))
+    /// Guesses how this value may give the Redis setting `name` its wanted `value`.
+    fn guesses_for_setting(&self, at: &str, old: &Value, name: &str, value: &str) -> Vec<Guess> {
+        // A password must not move from its Secret into values.
+        if mentions(name, CREDENTIALS) || value.contains(['$', '\n']) {
+            return Vec::new();
+        }
+
+        let option = name.trim_start_matches("sentinel ");
+        let is_named_like_setting = normalize(last_keys(at, 2)).ends_with(&normalize(option));
+        if is_named_like_setting && !old.is_object() && !old.is_array() {
+            return vec![Guess::single(BEST, at, with_type_of(old, value))];
+        }
+
+        if name == "appendonly"
+            && let Some(position) = persistence_switch(at, old)
+        {
+            let penalty = if contains_any(at, &["aof", "append"]) { BEST } else { UNLIKELY };
+            return vec![Guess::single(penalty, at, position)];
+        }
+
+        let Some(penalty) = self.penalty_for_extra_settings(at, old) else { return Vec::new() };
+        ways_to_add_setting(at, old, name, value)
+            .into_iter()
+            .map(|change| Guess { penalty, changes: vec![change] })
             .collect()
     }
 
-    fn for_setting(&self, at: &str, old: &Value, name: &str, value: Option<&str>) -> Vec<Guess> {
-        let (key, one) = (tail(at, 1), |rank: u8, new: Value| (rank, vec![(at.to_owned(), new)]));
-        // A password must not move from its Secret into values.
-        let Some(value) =
-            value.filter(|value| !mentions(name, CREDENTIALS) && !value.contains(['$', '\n']))
-        else {
-            return Vec::new();
-        };
-        if letters(tail(at, 2)).ends_with(&letters(name.trim_start_matches("sentinel ")))
-            && !old.is_object()
-            && !old.is_array()
-        {
-            return vec![one(0, typed(old, value))];
-        } else if let Some(position) = switch(at, old).filter(|_| name == "appendonly") {
-            return vec![one(if has(at, &["aof", "append"]) { 0 } else { 5 }, position)];
+    /// Returns how unlikely it is that this value takes extra settings. `None` if it is not worth
+    /// trying.
+    fn penalty_for_extra_settings(&self, at: &str, old: &Value) -> Option<u8> {
+        if holds_flags(old) {
+            return Some(PLAUSIBLE);
         }
-        let has_flags = old
-            .as_array()
-            .into_iter()
-            .flatten()
-            .chain([old])
-            .any(|word| word.as_str().is_some_and(|word| word.starts_with("--")));
-        let rank = match has(key, &SETTINGS) {
-            _ if has_flags => 2,
-            _ if has(key, &NO_SETTINGS) => return Vec::new(),
+
+        let key = last_keys(at, 1);
+        if contains_any(key, &UNRELATED_WORDS) {
+            return None;
+        }
+        if contains_any(key, &SETTINGS_WORDS) {
             // Such a value often replaces what the chart would write.
-            true if has(key, &["custom", "/args"]) => 4,
-            true => 2,
-            false
-                if self.read.contains(at)
-                    && (!old.is_string() || is_unset(old) || plain(old).contains(['\n', ' '])) =>
-            {
-                6
-            }
-            false => return Vec::new(),
-        };
-        let (line, flag) = (format!("{name} {value}"), format!("--{name} {value}"));
-        let text = |added: String| {
-            one(
-                rank,
-                format!("{}{added}", old.as_str().unwrap_or_default().trim_end())
-                    .trim_start()
-                    .into(),
-            )
-        };
-        let list = |added: Vec<&str>| {
-            one(
-                rank,
-                old.as_array()
-                    .into_iter()
-                    .flatten()
-                    .cloned()
-                    .chain(added.into_iter().map(Value::from))
-                    .collect(),
-            )
-        };
-        let texts = vec![text(format!("\n{line}\n")), text(format!(" {flag}"))];
-        let lists = vec![list(flag.split(' ').collect()), list(vec![&flag]), list(vec![&line])];
-        let map = vec![(
-            rank,
-            vec![(pointer::join(at, name.trim_start_matches("sentinel ")), value.into())],
-        )];
-        match old {
-            Value::String(_) if has_flags || has(key, &["flag", "arg"]) => {
-                texts.into_iter().rev().collect()
-            }
-            Value::String(_) => texts,
-            Value::Array(_) => lists,
-            Value::Object(_) => map,
-            Value::Null => [&texts[..1], &lists[..1], &map].concat(),
-            Value::Bool(_) | Value::Number(_) => Vec::new(),
+            let may_replace_defaults = contains_any(key, &["custom", "/args"]);
+            return Some(if may_replace_defaults { DOUBTFUL } else { PLAUSIBLE });
         }
+
+        let is_single_word =
+            old.as_str().is_some_and(|text| !text.is_empty() && !text.contains(['\n', ' ']));
+        (self.read_by_templates.contains(at) && !is_single_word).then_some(LAST_RESORT)
     }
 
-    /// A value that has the field's old value, or is named like the field or one above it.
-    fn for_field(&self, at: &str, old: &Value, field: &Difference) -> Vec<Guess> {
-        let (mut leaf, mut new) = (field.pointer.clone(), field.after.clone().unwrap_or_default());
-        while let Some((key, only)) =
-            new.as_object().filter(|map| map.len() == 1).and_then(|map| map.iter().next())
-        {
-            (leaf, new) = (pointer::join(&leaf, key), only.clone());
+    /// Guesses that a value sets a field if it holds the field's old content, or is named like the
+    /// field or like one above it.
+    fn guesses_for_field(&self, at: &str, old: &Value, field: &Difference) -> Vec<Guess> {
+        let (leaf, new) = innermost_change(field);
+        let has_same_content = !old.is_object()
+            && field.before.as_ref().is_some_and(|before| as_text(before) == as_text(old));
+
+        let mut guesses = Vec::new();
+        if has_same_content {
+            guesses.push(Guess::single(PLAUSIBLE, at, new.clone()));
         }
-        let is_equal = field
-            .before
-            .as_ref()
-            .is_some_and(|before| plain(before) == plain(old) && !old.is_object());
-        let mut guesses = Vec::from_iter(is_equal.then(|| (2, vec![(at.to_owned(), new.clone())])));
-        let is_name = |above: &&str| {
-            !["/spec", "/data", ""].contains(&tail(above, 1)) && !above.ends_with(char::is_numeric)
-        };
-        for above in
-            std::iter::successors(Some(leaf.as_str()), |at| pointer::parent(at)).take_while(is_name)
-        {
-            let (key, name) = (letters(tail(at, 1)), letters(tail(above, 1)));
-            if !key.contains(name.trim_end_matches('s'))
-                || !is_equal && ["type", "command", "exec", "memory", "storage"].contains(&&*name)
-            {
+
+        let value_name = normalize(last_keys(at, 1));
+        for ancestor in ancestors(&leaf).take_while(|ancestor| has_own_name(ancestor)) {
+            let field_name = normalize(last_keys(ancestor, 1));
+            let is_named_alike = value_name.contains(field_name.trim_end_matches('s'));
+            let is_common_name =
+                ["type", "command", "exec", "memory", "storage"].contains(&field_name.as_str());
+            if !is_named_alike || (is_common_name && !has_same_content) {
                 continue;
             }
-            let rank = u8::from(!is_equal) + u8::from(key != name);
+
+            // One point for each sign that is missing.
+            let penalty = u8::from(!has_same_content) + u8::from(value_name != field_name);
             if old.is_object() || old.is_null() {
-                // A map may replace a preset, so the second guess repeats all of that.
-                let whole = self
-                    .repaired
-                    .get(&field.key)
-                    .and_then(|object| object.at(above))
-                    .filter(|_| above != leaf);
-                guesses.push((rank, vec![(format!("{at}{}", &leaf[above.len()..]), new.clone())]));
-                guesses.extend(whole.map(|whole| (rank, vec![(at.to_owned(), whole.clone())])));
+                let below = &leaf[ancestor.len()..];
+                guesses.push(Guess::single(penalty, &format!("{at}{below}"), new.clone()));
+
+                // A map may replace a preset, so the second guess repeats the whole field.
+                if ancestor != leaf
+                    && let Some(object) = self.repaired.get(&field.key)
+                    && let Some(whole_field) = object.at(ancestor)
+                {
+                    guesses.push(Guess::single(penalty, at, whole_field.clone()));
+                }
             } else if old.is_array() == new.is_array() && !new.is_object() {
-                guesses.push((rank, vec![(at.to_owned(), new.clone())]));
+                guesses.push(Guess::single(penalty, at, new.clone()));
             }
         }
         guesses
     }
 }
 
-/// The position in which a switch asks for persistence.
-fn switch(at: &str, old: &Value) -> Option<Value> {
-    let key = tail(at, 2);
-    (old.is_boolean() && (has(key, &PERSISTS) || has(key, &FORGETS)))
-        .then(|| json!(!has(key, &FORGETS)))
+/// Returns the changes that may add a setting to this value, in each form that suits its type: a
+/// line of a config file, a command-line flag, or an entry of a map.
+fn ways_to_add_setting(at: &str, old: &Value, name: &str, value: &str) -> Vec<Change> {
+    let line = format!("{name} {value}");
+    let flag = format!("--{name} {value}");
+    let flag_words: Vec<&str> = flag.split(' ').collect();
+
+    let line_in_text = append_to_text(at, old, &format!("\n{line}\n"));
+    let flag_in_text = append_to_text(at, old, &format!(" {flag}"));
+    let words_in_list = append_to_list(at, old, &flag_words);
+    let entry_in_map =
+        (pointer::join(at, name.trim_start_matches("sentinel ")), Value::from(value));
+
+    match old {
+        Value::String(_) => {
+            let takes_flags = holds_flags(old) || contains_any(last_keys(at, 1), &["flag", "arg"]);
+            if takes_flags {
+                vec![flag_in_text, line_in_text]
+            } else {
+                vec![line_in_text, flag_in_text]
+            }
+        }
+        Value::Array(_) => vec![
+            words_in_list,
+            append_to_list(at, old, &[flag.as_str()]),
+            append_to_list(at, old, &[line.as_str()]),
+        ],
+        Value::Object(_) => vec![entry_in_map],
+        Value::Null => vec![line_in_text, words_in_list, entry_in_map],
+        Value::Bool(_) | Value::Number(_) => Vec::new(),
+    }
 }
 
-/// A switch with the empty size beside it, or such a size alone.
-fn for_claim(at: &str, old: &Value, size: &str, all: &BTreeMap<&str, &Value>) -> Vec<Guess> {
-    let is_size = |at: &str, old: &Value| {
-        has(tail(at, 1), &["size"]) && !has(at, &["limit"]) && is_unset(old)
+fn append_to_text(at: &str, old: &Value, added: &str) -> Change {
+    let text = format!("{}{added}", old.as_str().unwrap_or_default().trim_end());
+    (at.to_owned(), text.trim_start().into())
+}
+
+fn append_to_list(at: &str, old: &Value, added: &[&str]) -> Change {
+    let mut items = old.as_array().cloned().unwrap_or_default();
+    items.extend(added.iter().copied().map(Value::from));
+    (at.to_owned(), Value::Array(items))
+}
+
+/// Whether the value, or an item of it, starts with `--`.
+fn holds_flags(value: &Value) -> bool {
+    let is_flag = |item: &Value| item.as_str().is_some_and(|text| text.starts_with("--"));
+    match value.as_array() {
+        Some(items) => items.iter().any(is_flag),
+        None => is_flag(value),
+    }
+}
+
+/// Returns the pointer and the new content of a changed field, below all maps with a single key.
+fn innermost_change(field: &Difference) -> (String, Value) {
+    let mut leaf = field.pointer.clone();
+    let mut new = field.after.as_ref().unwrap_or(&Value::Null);
+    while let Value::Object(map) = new
+        && map.len() == 1
+        && let Some((key, only_value)) = map.iter().next()
+    {
+        leaf = pointer::join(&leaf, key);
+        new = only_value;
+    }
+    (leaf, new.clone())
+}
+
+/// Whether a value could be named after this field. That excludes `spec`, `data` and list indices.
+fn has_own_name(field: &str) -> bool {
+    !["/spec", "/data", ""].contains(&last_keys(field, 1)) && !field.ends_with(char::is_numeric)
+}
+
+/// Returns the position of this switch that turns persistence on. `None` if the value is no switch
+/// for persistence.
+fn persistence_switch(at: &str, old: &Value) -> Option<Value> {
+    if !old.is_boolean() {
+        return None;
+    }
+
+    let key = last_keys(at, 2);
+    if contains_any(key, &PERSISTENCE_OFF_WORDS) {
+        Some(Value::Bool(false))
+    } else if contains_any(key, &PERSISTENCE_ON_WORDS) {
+        Some(Value::Bool(true))
+    } else {
+        None
+    }
+}
+
+/// Guesses how this value may ask for a claim: as a switch, together with an unset size beside it,
+/// or as such a size alone.
+fn guess_for_claim(
+    at: &str,
+    old: &Value,
+    size: &str,
+    current: &ValuesByPointer<'_>,
+) -> Option<Guess> {
+    let Some(position) = persistence_switch(at, old) else {
+        let is_claim_size =
+            is_unset_size(at, old) && contains_any(last_keys(at, 2), &PERSISTENCE_ON_WORDS);
+        return is_claim_size.then(|| Guess::single(LIKELY, at, size.into()));
     };
-    let Some(position) = switch(at, old) else {
-        return Vec::from_iter(
-            (is_size(at, old) && has(tail(at, 2), &PERSISTS))
-                .then(|| (1, vec![(at.to_owned(), size.into())])),
-        );
-    };
-    let group = pointer::parent(at).unwrap_or_default();
-    let mut beside = all.range(group..).take_while(|(other, _)| other.starts_with(group));
-    let sized =
-        beside.find(|(other, old)| pointer::parent(other) == Some(group) && is_size(other, old));
-    let changes = [(at.to_owned(), position)]
-        .into_iter()
-        .chain(sized.map(|(at, _)| ((*at).to_owned(), size.into())));
-    vec![(if has(tail(at, 1), &["enable", "create"]) { 0 } else { 2 }, changes.collect())]
+
+    let is_main_switch = contains_any(last_keys(at, 1), &["enable", "create"]);
+    let penalty = if is_main_switch { BEST } else { PLAUSIBLE };
+    let mut guess = Guess::single(penalty, at, position);
+
+    let parent = pointer::parent(at).unwrap_or_default();
+    let size_beside = current
+        .range(parent..)
+        .take_while(|(other, _)| other.starts_with(parent))
+        .find(|(other, old)| pointer::parent(other) == Some(parent) && is_unset_size(other, old));
+    if let Some((size_at, _)) = size_beside {
+        guess.changes.push(((*size_at).to_owned(), size.into()));
+    }
+    Some(guess)
+}
+
+fn is_unset_size(at: &str, value: &Value) -> bool {
+    let is_size = contains_any(last_keys(at, 1), &["size"]) && !contains_any(at, &["limit"]);
+    is_size && (value.is_null() || *value == "")
+}
+
+/// Returns the word that the edit writes in the place of the word `old`, if it replaces that word.
+fn replacement_word<'e>(edit: &'e Edit, old: &Value) -> Option<&'e str> {
+    let Edit::Replace { from, to, .. } = edit else { return None };
+    let mut word_pairs = from.split(' ').zip(to.split(' '));
+    let (_, new_word) = word_pairs.find(|(from, to)| from != to && *from == as_text(old))?;
+    Some(new_word)
 }
 
 /// Replaces `from` behind `after` in each line of a text, or in a list of arguments.
-fn replaced(value: &Value, after: &str, from: &str, to: &str) -> Value {
-    let in_line =
-        |line: &str| match line.split_once(after).filter(|_| !line.trim_start().starts_with('#')) {
-            Some((start, rest)) if after.is_empty() || !rest.starts_with('-') => {
-                format!("{start}{after}{}", rest.replacen(from, to, 1))
-            }
-            _ => line.to_owned(),
-        };
+fn replace_in_value(value: &Value, after: &str, from: &str, to: &str) -> Value {
     match value {
-        Value::String(text) => text.split_inclusive('\n').map(in_line).collect::<String>().into(),
+        Value::String(text) => {
+            let lines = text.split_inclusive('\n');
+            Value::String(lines.map(|line| replace_in_line(line, after, from, to)).collect())
+        }
         Value::Array(items) => {
-            let pairs = items.iter().zip([&Value::Null].into_iter().chain(items));
-            let item = |(item, option): (&Value, &Value)| {
-                if plain(item) == from && plain(option).ends_with(after) {
-                    typed(item, to)
+            let mut new_items = Vec::new();
+            let mut previous = &Value::Null;
+            for item in items {
+                // An option and its value may be two items.
+                if as_text(item) == from && as_text(previous).ends_with(after) {
+                    new_items.push(with_type_of(item, to));
                 } else {
-                    replaced(item, after, from, to)
+                    new_items.push(replace_in_value(item, after, from, to));
                 }
-            };
-            pairs.map(item).collect()
+                previous = item;
+            }
+            Value::Array(new_items)
         }
         _ => value.clone(),
+    }
+}
+
+fn replace_in_line(line: &str, after: &str, from: &str, to: &str) -> String {
+    let Some((start, rest)) = line.split_once(after) else { return line.to_owned() };
+    let is_comment = line.trim_start().starts_with('#');
+    // `maxmemory` must not match `maxmemory-policy`.
+    let is_longer_name = !after.is_empty() && rest.starts_with('-');
+    if is_comment || is_longer_name {
+        return line.to_owned();
+    }
+    format!("{start}{after}{}", rest.replacen(from, to, 1))
+}
+
+/// Whether the value is a credential or protects Redis in another way.
+fn is_protected(at: &str) -> bool {
+    let key = last_keys(at, 2);
+    contains_any(key, &SECURITY_WORDS) || mentions(key, CREDENTIALS)
+}
+
+/// Whether the text, in lower case, contains one of the words.
+fn contains_any(text: &str, words: &[&str]) -> bool {
+    let text = text.to_lowercase();
+    words.iter().any(|word| text.contains(word))
+}
+
+/// Returns the last keys of a pointer. Its first key may be the name of a subchart, such as
+/// `authentik`, and says nothing about the value.
+fn last_keys(at: &str, count: usize) -> &str {
+    at.rmatch_indices('/').nth(count - 1).map_or(at, |(start, _)| &at[start..])
+}
+
+/// Returns the pointer itself, then each pointer above it.
+fn ancestors(at: &str) -> impl Iterator<Item = &str> {
+    std::iter::successors(Some(at), |at| pointer::parent(at))
+}
+
+/// Returns the letters and digits of a name in lower case, so that `maxmemoryPolicy` equals
+/// `maxmemory-policy`.
+fn normalize(name: &str) -> String {
+    name.to_lowercase().replace(|letter: char| !letter.is_alphanumeric(), "")
+}
+
+/// Returns a string without its quotes, and any other value as JSON.
+fn as_text(value: &Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned)
+}
+
+/// Converts a word to the type of the value that it replaces, if possible.
+fn with_type_of(old: &Value, word: &str) -> Value {
+    match (old, word.parse::<u64>()) {
+        (Value::Bool(_), _) if ["yes", "no"].contains(&word) => (word == "yes").into(),
+        (Value::Number(_), Ok(number)) => number.into(),
+        _ => word.into(),
     }
 }

@@ -1,4 +1,4 @@
-//! A repaired copy of manifests in memory, with which a run goes on after a fault that keeps them
+//! Repairs a copy of the manifests in memory, so that a run can go on after a fault that keeps them
 //! from starting.
 
 use super::{concerned, edits, guard};
@@ -7,13 +7,19 @@ use crate::{
     verdicts::finding::Finding,
 };
 
-/// The set with the repair of this finding. `None` if its rule knows none, or the guard drops it.
+/// Returns a copy of the set with the repair of this finding. `None` if the rule knows no repair,
+/// the guard rejects it, or it changes nothing.
 pub(crate) fn repaired(set: &ManifestSet, finding: &Finding) -> Option<ManifestSet> {
     let roles = Roles::of(set);
-    let usage = Applications::of_set(set).usage(concerned(&roles, finding).next()?, None, false);
+    let applications = Applications::of_set(set);
+    let redis = concerned(&roles, finding).next()?;
+    let usage = applications.usage(redis, None, false);
+
     let before = addressed(set);
     let mut after = before.edited(&edits(&before, &usage, finding)?)?;
     guard::judge(&before, &after, &finding.subject).ok()?;
+
+    // Editing in memory replaced the locations. Findings need those in the user's files.
     for (object, original) in after.objects.iter_mut().zip(&set.objects) {
         object.place.clone_from(&original.place);
         object.places.clone_from(&original.places);
@@ -21,49 +27,64 @@ pub(crate) fn repaired(set: &ManifestSet, finding: &Finding) -> Option<ManifestS
     (after.hashes() != set.hashes()).then_some(after)
 }
 
-/// Lines that a repair has added to a config file or script.
+/// Lines that a repair has added to a config file or script. They move the lines below them.
 #[derive(Debug)]
 pub(crate) struct Shift {
-    /// The last line before them.
-    after: Place,
-    added: u64,
-    /// The last line of the text with them.
-    end: u64,
+    /// The last line before the added ones.
+    last_unchanged: Place,
+    added_lines: u64,
+    /// The last line of the repaired text.
+    last_line: u64,
 }
 
 impl Shift {
+    /// Returns a shift for each text that has more lines in `after` than in `before`.
     pub(crate) fn between(before: &ManifestSet, after: &ManifestSet) -> Vec<Self> {
         let mut shifts = Vec::new();
-        for (old, new) in
-            before.objects.iter().zip(&after.objects).filter(|(old, new)| old.json != new.json)
-        {
-            for (pointer, above) in &old.places {
-                let Some((old, new)) = old.text_at(pointer).zip(new.text_at(pointer)) else {
-                    continue;
-                };
-                let same =
-                    old.lines().zip(new.lines()).take_while(|(old, new)| old == new).count() as u64;
-                let (old, new) = (old.lines().count() as u64, new.lines().count() as u64);
-                if new > old {
-                    shifts.push(Self {
-                        after: Place { line: above.line + same, ..above.clone() },
-                        added: new - old,
-                        end: above.line + new,
-                    });
+        for (old, new) in before.objects.iter().zip(&after.objects) {
+            if old.json == new.json {
+                continue;
+            }
+            for (pointer, field_place) in &old.places {
+                if let Some(old_text) = old.text_at(pointer)
+                    && let Some(new_text) = new.text_at(pointer)
+                {
+                    shifts.extend(Self::in_text(&old_text, &new_text, field_place));
                 }
             }
         }
         shifts
     }
 
-    /// The place as it was before. An added line becomes the one that it stands above.
+    /// Compares two versions of a text that starts below `field_place`. `None` if it has not grown.
+    fn in_text(old: &str, new: &str, field_place: &Place) -> Option<Self> {
+        let old_count = old.lines().count() as u64;
+        let new_count = new.lines().count() as u64;
+        if new_count <= old_count {
+            return None;
+        }
+
+        let unchanged_count =
+            old.lines().zip(new.lines()).take_while(|(old, new)| old == new).count() as u64;
+        Some(Self {
+            last_unchanged: Place {
+                line: field_place.line + unchanged_count,
+                ..field_place.clone()
+            },
+            added_lines: new_count - old_count,
+            last_line: field_place.line + new_count,
+        })
+    }
+
+    /// Returns the location as it was before the repair. An added line maps to the line below it.
     pub(crate) fn undo(&self, place: Place) -> Place {
+        let first_changed = self.last_unchanged.line + 1;
         // Only a line within a text has no column.
-        let is_moved = place.file == self.after.file
+        let is_moved = place.file == self.last_unchanged.file
             && place.column == 0
-            && (self.after.line + 1..=self.end).contains(&place.line);
+            && (first_changed..=self.last_line).contains(&place.line);
         if is_moved {
-            Place { line: place.line.saturating_sub(self.added).max(self.after.line + 1), ..place }
+            Place { line: place.line.saturating_sub(self.added_lines).max(first_changed), ..place }
         } else {
             place
         }

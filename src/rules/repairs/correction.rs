@@ -1,5 +1,8 @@
-//! Advice for a setting or a field that a step found wrong. The rules come first; otherwise its
-//! edit must pass the guard.
+//! Writes the advice for a correction: a setting or a field that a failed step expected to have
+//! another value.
+//!
+//! If a rule knows why the value is not in force, that rule's advice comes first. Otherwise the
+//! advice is to set the value, provided that this edit passes the guard.
 
 use super::{
     correction_edits::{OF_A_MASTER, has, has_all, is_of_sentinel, server_of},
@@ -15,8 +18,8 @@ use crate::{
 };
 use serde_json::Value;
 
-/// The advice for the corrections of a step that failed at `place`, and the line to edit. `None` if
-/// no edit is known to be right.
+/// Returns the advice for the corrections of a step that failed at `place`, and the line to edit.
+/// `None` if no edit is known to be right.
 pub(crate) async fn advise_corrections(
     facts: &Facts<'_>,
     asked: &Fix,
@@ -24,9 +27,11 @@ pub(crate) async fn advise_corrections(
     releases: Option<&Releases>,
     redactor: &Redactor,
 ) -> Option<(Fix, Option<Place>)> {
-    let mut finding = advised(facts, asked, place)?;
+    let mut finding = finding_with_advice(facts, asked, place)?;
+
+    // Advice for chart values replaces the steps, so they are added again afterwards.
     let cautions = finding.fix.as_ref()?.steps.clone();
-    let of_values = match releases {
+    let place_in_values = match releases {
         Some(releases) => Box::pin(advise_values(facts, releases, &mut finding, redactor)).await,
         None => None,
     };
@@ -34,52 +39,59 @@ pub(crate) async fn advise_corrections(
     for caution in cautions {
         push_new(&mut fix.steps, caution);
     }
-    Some((fix, of_values.or(finding.place)))
+    Some((fix, place_in_values.or(finding.place)))
 }
 
-fn advised(facts: &Facts<'_>, asked: &Fix, place: Option<Place>) -> Option<Finding> {
-    // If the files have the value, something else changes it at run time.
-    if asked
-        .corrections
-        .iter()
-        .any(|correction| has(facts, correction) || !guard::understands(correction))
-    {
-        return None;
+/// Returns a finding whose fix is the advice for the corrections in `asked`. `None` if no edit is
+/// known to be right.
+fn finding_with_advice(facts: &Facts<'_>, asked: &Fix, place: Option<Place>) -> Option<Finding> {
+    for correction in &asked.corrections {
+        // If the files have the value, something else changes it at run time.
+        if has(facts, correction) || !guard::understands(correction) {
+            return None;
+        }
     }
+
     let subject = facts.redis.server.id.workload.to_string();
-    let mut fix = asked.clone();
     let finding =
         Finding { fix: Some(asked.clone()), ..Finding::warning("", subject, String::new(), place) };
     if let Some(cause) = cause_elsewhere(facts, &finding) {
         return Some(cause);
     }
-    let sentences: Option<Vec<String>> =
-        asked.corrections.iter().map(|correction| sentence(facts, correction)).collect();
-    fix.text = format!("{} {}", asked.text, sentences?.join(" ")).trim().to_owned();
+
+    let mut sentences = Vec::new();
+    for correction in &asked.corrections {
+        sentences.push(describe_correction(facts, correction)?);
+    }
+    let mut fix = asked.clone();
+    fix.text = format!("{} {}", asked.text, sentences.join(" ")).trim().to_owned();
+
     match Proposal::of(facts.set.all, facts, &finding) {
         Some(proposal) => {
-            let passed = guard::judge_correction(facts.set.all, &proposal.after).ok()?;
-            fix.caution(passed.cautions(), passed.preparations);
+            let accepted = guard::judge_correction(facts.set.all, &proposal.after).ok()?;
+            fix.caution(accepted.cautions(), accepted.preparations);
         }
         // Scripts often write the options of Sentinel from variables. The guard protects none of
         // them.
-        None if matches!(&asked.corrections[..], [Correction::Setting { name, .. }] if is_of_sentinel(name)) =>
-            {}
+        None if is_single_sentinel_option(&asked.corrections) => {}
         None => return None,
     }
     Some(Finding { fix: Some(fix), ..finding })
 }
 
-/// The finding of a rule that knows why the wanted values are not in force, such as a config file
-/// that Redis does not read.
+fn is_single_sentinel_option(corrections: &[Correction]) -> bool {
+    matches!(corrections, [Correction::Setting { name, .. }] if is_of_sentinel(name))
+}
+
+/// Returns the finding of a rule that knows why the wanted values are not in force, such as a
+/// config file that Redis does not read.
 fn cause_elsewhere(facts: &Facts<'_>, wanted: &Finding) -> Option<Finding> {
     for mut cause in check(facts.set, facts.roles, |_| facts.usage.clone()) {
         if cause.subject != wanted.subject || !causes::is_about_ignored_setting(&cause.id) {
             continue;
         }
-        if Proposal::of(facts.set.all, facts, &cause)
-            .is_some_and(|proposal| has_all(&proposal.after, facts, wanted))
-        {
+        let Some(proposal) = Proposal::of(facts.set.all, facts, &cause) else { continue };
+        if has_all(&proposal.after, facts, wanted) {
             cause.fix.as_mut()?.text.insert_str(0, &format!("{} ", cause.text));
             return Some(cause);
         }
@@ -87,14 +99,16 @@ fn cause_elsewhere(facts: &Facts<'_>, wanted: &Finding) -> Option<Finding> {
     None
 }
 
-fn sentence(facts: &Facts<'_>, correction: &Correction) -> Option<String> {
+/// Returns the sentence that tells the user to make this correction.
+fn describe_correction(facts: &Facts<'_>, correction: &Correction) -> Option<String> {
     let (object, at, value) = match correction {
-        Correction::Setting { name, value } => return setting_sentence(facts, name, value),
+        Correction::Setting { name, value } => return describe_setting(facts, name, value),
         Correction::Field { object, pointer, value } => (object, pointer, value),
     };
+
     let field = pointer::dotted(&facts.set.get(object)?.json, at);
     Some(match value {
-        Some(Value::String(text)) if is_plain(text) => {
+        Some(Value::String(text)) if needs_no_quotes(text) => {
             format!("Set `{field}` of {object} to `{text}`.")
         }
         Some(value) => format!("Set `{field}` of {object} to `{value}`."),
@@ -102,27 +116,33 @@ fn sentence(facts: &Facts<'_>, correction: &Correction) -> Option<String> {
     })
 }
 
-/// Whether YAML reads it as a text without quotes.
-fn is_plain(text: &str) -> bool {
+/// Whether YAML reads the text as a string even without quotes.
+fn needs_no_quotes(text: &str) -> bool {
     text.parse::<f64>().is_err() && !["", "true", "false", "yes", "no", "on", "off"].contains(&text)
 }
 
-fn setting_sentence(facts: &Facts<'_>, name: &str, value: &str) -> Option<String> {
-    Some(if name == "quorum" {
-        let sentinels: u64 =
-            facts.sentinels().iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
-        // A quorum of all Sentinels is lost with the first of them.
-        let highest = if sentinels >= 3 { sentinels - 1 } else { sentinels };
-        let quorum = value.parse::<u64>().ok().filter(|quorum| (1..=highest).contains(quorum))?;
-        format!("Set the quorum, the last number of `sentinel monitor`, to {quorum}.")
+fn describe_setting(facts: &Facts<'_>, name: &str, value: &str) -> Option<String> {
+    if name == "quorum" {
+        describe_quorum(facts, value)
     } else if OF_A_MASTER.contains(&name) {
-        let master = server_of(facts, name)?.config.sentinel_option("monitor")?.values.get(1)?;
-        format!("Set `sentinel {name} {master} {value}`, below `sentinel monitor`.")
+        let monitor = server_of(facts, name)?.config.sentinel_option("monitor")?;
+        let master = monitor.values.get(1)?;
+        Some(format!("Set `sentinel {name} {master} {value}`, below `sentinel monitor`."))
     } else if is_of_sentinel(name) {
-        format!("Set `sentinel {name} {value}`.")
+        Some(format!("Set `sentinel {name} {value}`."))
     } else {
-        format!("Set `{name} {value}`.")
-    })
+        Some(format!("Set `{name} {value}`."))
+    }
+}
+
+/// `None` if the value is no sensible quorum for the number of Sentinels.
+fn describe_quorum(facts: &Facts<'_>, value: &str) -> Option<String> {
+    let sentinels: u64 =
+        facts.sentinels().iter().map(|sentinel| sentinel.server.replicas.unwrap_or(1)).sum();
+    // A quorum of all Sentinels is lost with the first of them.
+    let highest = if sentinels >= 3 { sentinels - 1 } else { sentinels };
+    let quorum = value.parse::<u64>().ok().filter(|quorum| (1..=highest).contains(quorum))?;
+    Some(format!("Set the quorum, the last number of `sentinel monitor`, to {quorum}."))
 }
 
 #[cfg(test)]
@@ -187,7 +207,7 @@ spec:
         let index = Index::of(&set);
         let usage = Usage::default();
         let facts = Facts::new(&index, &roles, &roles.redis[0], &usage);
-        advised(
+        finding_with_advice(
             &facts,
             &Fix { corrections: vec![correction], ..Fix::advice(String::new(), true) },
             None,

@@ -1,4 +1,6 @@
 //! Applies the corrections of a failed step to objects in memory.
+//!
+//! A correction is a value that the step expected for a setting or a field, and did not find.
 
 use super::concerned;
 use crate::{
@@ -14,12 +16,12 @@ use crate::{
 pub(super) const OF_A_MASTER: [&str; 4] =
     ["quorum", "down-after-milliseconds", "failover-timeout", "parallel-syncs"];
 
-/// Whether it is an option of Sentinel that advice can set.
+/// Whether `name` is an option of Sentinel that advice can set.
 pub(crate) fn is_of_sentinel(name: &str) -> bool {
     OF_A_MASTER.contains(&name) || ["resolve-hostnames", "announce-hostnames"].contains(&name)
 }
 
-/// The server that has this setting.
+/// Returns the server to which this setting belongs: the first Sentinel, or the Redis under test.
 pub(super) fn server_of<'a>(facts: &Facts<'a>, name: &str) -> Option<&'a Server> {
     if is_of_sentinel(name) {
         facts.sentinels().into_iter().next().map(|sentinel| &sentinel.server)
@@ -28,8 +30,9 @@ pub(super) fn server_of<'a>(facts: &Facts<'a>, name: &str) -> Option<&'a Server>
     }
 }
 
-/// The edits of the settings, and the addressed set after all corrections. `None` unless it then
-/// has each value.
+/// Applies all corrections of the finding to a set from [`addressed`](crate::manifest::addressed).
+///
+/// Returns the edits of the settings, and the corrected set. `None` unless that set has each value.
 pub(super) fn apply(
     mut set: ManifestSet,
     facts: &Facts<'_>,
@@ -39,89 +42,96 @@ pub(super) fn apply(
     for correction in &finding.fix.as_ref()?.corrections {
         match correction {
             Correction::Setting { name, value } => {
-                edits
-                    .extend(ask(&set, facts, finding, |facts| setting_edits(facts, name, value))??);
+                let new_edits =
+                    with_facts_of(&set, facts, finding, |facts| setting_edits(facts, name, value));
+                edits.extend(new_edits?);
             }
-            Correction::Field { object, pointer, value } => {
-                let json = &mut set.objects.iter_mut().find(|own| own.key() == *object)?.json;
+            Correction::Field { object: key, pointer, value } => {
+                let object = set.objects.iter_mut().find(|object| object.key() == *key)?;
                 match value {
-                    Some(value) => _ = pointer::set(json, pointer, value.clone()),
-                    None => _ = pointer::remove(json, pointer),
+                    Some(value) => _ = pointer::set(&mut object.json, pointer, value.clone()),
+                    None => _ = pointer::remove(&mut object.json, pointer),
                 }
             }
         }
     }
+
     let after = set.edited(&edits)?;
     has_all(&after, facts, finding).then_some((edits, after))
 }
 
-/// Whether a set has each value that the finding asks for.
+/// Whether the set has each value that the corrections of the finding ask for.
 pub(super) fn has_all(set: &ManifestSet, facts: &Facts<'_>, finding: &Finding) -> bool {
     let mut corrections = finding.fix.iter().flat_map(|fix| &fix.corrections);
-    ask(set, facts, finding, |facts| corrections.all(|correction| has(facts, correction)))
-        == Some(true)
+    let has_each = with_facts_of(set, facts, finding, |facts| {
+        Some(corrections.all(|correction| has(facts, correction)))
+    });
+    has_each == Some(true)
 }
 
-/// Answers a question about the finding's Redis in another set.
-fn ask<T>(
+/// Calls `query` with the facts about the finding's Redis in another set. `None` if that set has no
+/// such Redis, or `query` returns `None`.
+fn with_facts_of<T>(
     set: &ManifestSet,
     facts: &Facts<'_>,
     finding: &Finding,
-    question: impl FnOnce(&Facts<'_>) -> T,
+    query: impl FnOnce(&Facts<'_>) -> Option<T>,
 ) -> Option<T> {
     let index = Index::under(set, facts.set.root);
     let roles = Roles::of_index(&index);
     let redis = concerned(&roles, finding).next()?;
-    Some(question(&Facts::new(&index, &roles, redis, facts.usage)))
+    query(&Facts::new(&index, &roles, redis, facts.usage))
 }
 
+/// Whether the manifests have the value that the correction asks for.
 pub(super) fn has(facts: &Facts<'_>, correction: &Correction) -> bool {
     match correction {
         Correction::Setting { name, value } => {
-            written_value(facts, name).is_some_and(|written| is_same(&written, value))
+            written_value(facts, name).is_some_and(|written| is_same_value(&written, value))
         }
-        Correction::Field { object, pointer, value } => {
-            facts.set.get(object).is_some_and(|own| own.at(pointer) == value.as_ref())
+        Correction::Field { object: key, pointer, value } => {
+            facts.set.get(key).is_some_and(|object| object.at(pointer) == value.as_ref())
         }
     }
 }
 
-fn is_same(one: &str, other: &str) -> bool {
-    one == other || roles::bytes(one).is_some_and(|size| roles::bytes(other) == Some(size))
+/// Whether two values are the same text, or the same size in different units.
+fn is_same_value(left: &str, right: &str) -> bool {
+    left == right || roles::bytes(left).is_some_and(|size| roles::bytes(right) == Some(size))
 }
 
+/// Returns the value that the manifests give a setting of Redis or Sentinel.
 fn written_value(facts: &Facts<'_>, name: &str) -> Option<String> {
     let config = &server_of(facts, name)?.config;
     if is_of_sentinel(name) {
         config.sentinel_option(name)?.values.last().cloned()
     } else if name == "save" {
-        Some(
-            config
-                .saves()
-                .iter()
-                .map(|(seconds, changes)| format!("{seconds} {changes}"))
-                .collect::<Vec<_>>()
-                .join(" "),
-        )
+        let save_points: Vec<String> = config
+            .saves()
+            .iter()
+            .map(|(seconds, changes)| format!("{seconds} {changes}"))
+            .collect();
+        Some(save_points.join(" "))
     } else {
         Some(config.setting(name)?.values.join(" "))
     }
 }
 
+/// Returns the edits that give a setting this value. An option of Sentinel must be written already.
 fn setting_edits(facts: &Facts<'_>, name: &str, value: &str) -> Option<Vec<Edit>> {
     let config = &server_of(facts, name)?.config;
     if is_of_sentinel(name) {
         let line = config.sentinel_option(name)?;
         let [.., before, old] = &line.values[..] else { return None };
-        return Some(vec![Edit::replace(
-            &line.place,
-            "",
-            &format!("{before} {old}"),
-            format!("{before} {value}"),
-        )]);
+        let from = format!("{before} {old}");
+        let to = format!("{before} {value}");
+        return Some(vec![Edit::replace(&line.place, "", &from, to)]);
     }
-    match config.setting(name).filter(|line| line.values.len() > 1) {
-        Some(line) => Some(vec![Edit::replace(&line.place, name, &line.values.join(" "), value)]),
-        None => facts.configure(name, value),
+
+    match config.setting(name) {
+        Some(line) if line.values.len() > 1 => {
+            Some(vec![Edit::replace(&line.place, name, &line.values.join(" "), value)])
+        }
+        _ => facts.configure(name, value),
     }
 }

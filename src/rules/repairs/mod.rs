@@ -1,4 +1,8 @@
 //! Turns a finding into edits, and has the edits that several rules share.
+//!
+//! A repair is the list of edits that a rule proposes for its finding. The `fix` command writes
+//! repairs to files. Other commands only apply them in memory, to work out their advice. The shared
+//! edits are methods of [`Facts`].
 
 mod candidates;
 mod copy;
@@ -14,9 +18,9 @@ mod wanted;
 use crate::{
     base::root::Root,
     manifest::{
-        Edit, Family, Index, ManifestSet, Place, Releases, Roles,
+        Container, Edit, Family, Index, ManifestSet, Place, Releases, Roles,
         applications::{Applications, Usage},
-        roles::{Monitor, Redis, Runs, Server, server_commands, with_arguments},
+        roles::{Monitor, Redis, Runs, Server, Setting, server_commands, with_arguments},
     },
     rules::{Facts, Repair, Rule},
     verdicts::finding::Finding,
@@ -26,11 +30,17 @@ pub(crate) use correction::advise_corrections;
 pub(crate) use correction_edits::is_of_sentinel;
 pub(super) use proposal::add_cautions;
 use serde_json::{Value, json};
+use std::cmp::Reverse;
 pub(crate) use trial::{Reader, new_findings, try_advice};
 pub(crate) use values::advise_values;
 
-/// The edits that may remove a finding: of a chart's values if it has some, or else of its lines.
-/// `None` if its rule knows none.
+/// The id of the group `redis` in the official images that are based on Alpine.
+const ALPINE_GROUP_ID: u64 = 1000;
+/// The id of the group `redis` in the other official images.
+const DEBIAN_GROUP_ID: u64 = 999;
+
+/// Returns the edits that may remove a finding. They change the values of a chart if suitable
+/// values are found, or else the lines of the manifests. `None` if the rule knows no repair.
 pub(crate) async fn repair(
     set: &ManifestSet,
     releases: &Releases,
@@ -46,36 +56,35 @@ pub(crate) async fn repair(
         .or_else(|| edits_of(Rule::with_id(&finding.id)?.repair?, index, usage, finding))
 }
 
-/// The Redis of a finding. One about Sentinels or a Service may belong to any Redis of its
-/// namespace.
+/// Returns each Redis that a finding may be about. A finding about Sentinels or a Service may
+/// belong to any Redis of its namespace.
 pub(crate) fn concerned<'r>(
     roles: &'r Roles,
     finding: &Finding,
 ) -> impl Iterator<Item = &'r Redis> {
-    let subject = finding
-        .fix
-        .as_ref()
-        .and_then(|fix| fix.corrected_redis.as_ref())
-        .unwrap_or(&finding.subject);
+    let corrected_redis = finding.fix.as_ref().and_then(|fix| fix.corrected_redis.as_ref());
+    let subject = corrected_redis.unwrap_or(&finding.subject);
     let is_subject = move |redis: &Redis| redis.server.id.workload.to_string() == *subject;
-    let is_near = |redis: &Redis| {
-        finding.subject.contains(&format!(" {}/", redis.server.id.workload.namespace))
-    };
-    let is_of_a_redis = roles.redis.iter().any(is_subject);
+    let subject_is_redis = roles.redis.iter().any(is_subject);
+
     roles.redis.iter().filter(move |redis| {
-        if is_of_a_redis {
-            is_subject(redis)
-        } else {
-            is_near(redis) || !finding.subject.contains('/')
-        }
+        if subject_is_redis { is_subject(redis) } else { may_share_namespace(finding, redis) }
     })
 }
 
-/// The edits that the finding's rule makes in these objects.
+/// Whether the subject of the finding, such as `Service shop/redis`, is in the namespace of the
+/// Redis or names no namespace.
+fn may_share_namespace(finding: &Finding, redis: &Redis) -> bool {
+    finding.subject.contains(&format!(" {}/", redis.server.id.workload.namespace))
+        || !finding.subject.contains('/')
+}
+
+/// Returns the edits that the finding's rule makes in these objects.
 pub(super) fn edits(set: &ManifestSet, usage: &Usage, finding: &Finding) -> Option<Vec<Edit>> {
     edits_of(Rule::with_id(&finding.id)?.repair?, &Index::of(set), usage, finding)
 }
 
+/// Calls `repair` for each Redis that the finding may be about, until it returns some edits.
 fn edits_of(
     repair: Repair,
     set: &Index<'_>,
@@ -88,80 +97,112 @@ fn edits_of(
     })
 }
 
+/// Edits of the workload and its storage.
 impl Facts<'_> {
     /// Sets a field of the Redis container.
     pub(super) fn set_in_container(&self, field: &str, value: impl Into<Value>) -> Option<Edit> {
-        Some(Edit::set(self.object()?, &format!("{}/{field}", self.redis.server.id.pointer), value))
+        let pointer = format!("{}/{field}", self.redis.server.id.pointer);
+        Some(Edit::set(self.object()?, &pointer, value))
     }
 
-    /// Sets a field of its pod.
+    /// Sets a field of the pod spec of Redis.
     pub(super) fn set_in_pod(&self, field: &str, value: impl Into<Value>) -> Option<Edit> {
-        Some(Edit::set(
-            self.object()?,
-            &format!("{}/{field}", self.workload(&self.redis.server)?.pod_spec()),
-            value,
-        ))
+        let pointer = format!("{}/{field}", self.workload(&self.redis.server)?.pod_spec());
+        Some(Edit::set(self.object()?, &pointer, value))
     }
 
-    /// Appends to a list of its workload, which may be missing.
+    /// Appends to a list in the workload of Redis. The list may be missing.
     pub(super) fn push(&self, pointer: &str, value: Value) -> Option<Edit> {
         Some(Edit::push(self.object()?, pointer, value))
     }
 
-    /// Replaces the rolling update of a Deployment by `Recreate`.
+    /// Replaces the rolling update of a Deployment by `Recreate`. `None` if there is none.
     pub(super) fn recreate(&self) -> Option<Edit> {
         let object = self.object()?;
-        let rolls = object.kind() == "Deployment"
+        let has_rolling_update = object.kind() == "Deployment"
             && object.str_at("/spec/strategy/type") != Some("Recreate");
-        rolls.then(|| Edit::set(object, "/spec/strategy", json!({"type": "Recreate"})))
+        has_rolling_update.then(|| Edit::set(object, "/spec/strategy", json!({"type": "Recreate"})))
     }
 
-    /// The group to which a new disk must belong, unless the pod names one or Redis takes the disk
-    /// over by itself.
+    /// Returns the group to which a new disk must belong. `None` if the pod has an `fsGroup`, or
+    /// Redis takes the disk over by itself.
     pub(super) fn needed_group(&self) -> Option<u64> {
-        let (image, context) = (&self.redis.server.id.image, |field: &str| {
-            self.value(&format!("securityContext/{field}"))
-        });
-        let is_since_8 =
-            image.family() == Some(Family::Redis) && image.major().is_none_or(|major| major >= 8);
-        match context("runAsUser").and_then(Value::as_u64).filter(|user| *user > 0) {
-            _ if context("fsGroup").is_some() => None,
-            Some(user) => context("runAsGroup").and_then(Value::as_u64).or(Some(user)),
-            None => (is_since_8 && self.value("command").is_none())
-                .then(|| if image.full().contains("alpine") { 1000 } else { 999 }),
+        let security_field = |field: &str| self.value(&format!("securityContext/{field}"));
+        if security_field("fsGroup").is_some() {
+            return None;
         }
+
+        if let Some(user) = security_field("runAsUser").and_then(Value::as_u64)
+            && user > 0
+        {
+            return security_field("runAsGroup").and_then(Value::as_u64).or(Some(user));
+        }
+
+        let image = &self.redis.server.id.image;
+        let is_redis_8_or_later =
+            image.family() == Some(Family::Redis) && image.major().is_none_or(|major| major >= 8);
+        if !is_redis_8_or_later || self.value("command").is_some() {
+            return None;
+        }
+        Some(if image.full().contains("alpine") { ALPINE_GROUP_ID } else { DEBIAN_GROUP_ID })
     }
 
+    /// Sets the `fsGroup` of the pod to [`Self::needed_group`].
     pub(super) fn fs_group(&self) -> Option<Edit> {
         self.set_in_pod("securityContext/fsGroup", self.needed_group()?)
     }
 
-    /// A claim for the data.
+    /// Returns the metadata and the spec of a new claim for the data.
     pub(super) fn new_claim(name: &str) -> Value {
-        json!({"metadata": {"name": name}, "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}})
+        json!({
+            "metadata": {"name": name},
+            "spec": {
+                "accessModes": ["ReadWriteOnce"],
+                "resources": {"requests": {"storage": "1Gi"}}
+            }
+        })
     }
 
-    /// A volume of this name on the claim that is meant for this Redis, or else on a new claim,
-    /// with the edits that the claim needs.
+    /// Returns a volume of this name, and the edits that its claim needs. The volume uses the claim
+    /// that is meant for this Redis, or else a new one.
     pub(super) fn claim_volume(&self, name: &str) -> Option<(Value, Vec<Edit>)> {
         let object = self.object()?;
-        let volume =
+        let volume_on =
             |claim: &str| json!({"name": name, "persistentVolumeClaim": {"claimName": claim}});
+
+        let mut edits: Vec<Edit> = Vec::new();
         // A rolling update would start a second Redis on the claim.
-        let mut edits: Vec<Edit> = self.recreate().into_iter().chain(self.fs_group()).collect();
-        if let Some(idle) = self.meant_claim(&self.redis.server) {
-            return Some((volume(idle.name()), edits));
+        edits.extend(self.recreate());
+        edits.extend(self.fs_group());
+        if let Some(unused_claim) = self.meant_claim(&self.redis.server) {
+            return Some((volume_on(unused_claim.name()), edits));
         }
-        let claim = self.free_claim_name()?;
-        let mut new = Self::new_claim(&claim);
+
+        let claim_name = self.free_claim_name()?;
+        let mut claim = Self::new_claim(&claim_name);
         if object.places.contains_key("/metadata/namespace") {
-            new["metadata"]["namespace"] = object.namespace().into();
+            claim["metadata"]["namespace"] = object.namespace().into();
         }
-        let new = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": new["metadata"], "spec": new["spec"]});
-        edits.push(Edit::Document { place: object.place.clone(), object: new });
-        Some((volume(&claim), edits))
+        let document = json!({
+            "apiVersion": "v1",
+            "kind": "PersistentVolumeClaim",
+            "metadata": claim["metadata"],
+            "spec": claim["spec"]
+        });
+        edits.push(Edit::Document { place: object.place.clone(), object: document });
+        Some((volume_on(&claim_name), edits))
     }
 
+    /// Returns the DNS name of a pod of the server's StatefulSet.
+    pub(super) fn pod_name(&self, server: &Server, ordinal: u64) -> Option<String> {
+        let object = self.set.get(&server.id.workload)?;
+        Some(format!("{}-{ordinal}.{}", object.name(), object.str_at("/spec/serviceName")?))
+    }
+}
+
+/// Edits of the command line and the settings of a server.
+impl Facts<'_> {
+    /// Returns whether the server runs as a Sentinel or as a Redis.
     fn runs(&self, server: &Server) -> Runs {
         if self.roles.sentinels.iter().any(|sentinel| sentinel.server.id == server.id) {
             Runs::Sentinel
@@ -170,176 +211,159 @@ impl Facts<'_> {
         }
     }
 
-    /// The lines of a command or script that start this server. Those of a script have no column.
+    /// Returns the lines of a command or script that start this server.
     fn start_lines(&self, server: &Server) -> Vec<(String, Place)> {
-        let starts = |line: &str| {
-            line.contains(' ')
-                && server_commands(line).iter().any(|command| command.runs == self.runs(server))
-        };
+        let runs = self.runs(server);
         let mut lines = self.lines(server);
         // A line may also be part of a message, or of a file that nothing runs.
-        let is_run = |place: &Place| {
-            server.starts.iter().any(|start| (&start.file, start.line) == (&place.file, place.line))
-        };
-        lines.retain(|(line, place)| (place.column > 0 || is_run(place)) && starts(line));
+        lines.retain(|(_, place)| {
+            !is_inside_text(place) || server.starts.iter().any(|start| is_same_line(start, place))
+        });
+        lines.retain(|(line, _)| {
+            line.contains(' ') && server_commands(line).iter().any(|command| command.runs == runs)
+        });
         lines
     }
 
-    /// The shortest of them, preferably of a script.
+    /// Returns the shortest line that starts this server, preferably a line of a script.
     pub(super) fn start_line(&self, server: &Server) -> Option<(String, Place)> {
-        // The words of a list are also there joined, after the words themselves.
+        // The words of a list also appear joined into one line, after the words themselves.
         self.start_lines(server)
             .into_iter()
             .rev()
-            .max_by_key(|(line, place)| (place.column == 0, std::cmp::Reverse(line.len())))
+            .max_by_key(|(line, place)| (is_inside_text(place), Reverse(line.len())))
     }
 
-    /// The lines of a script that start this server: often one for the first pod and one for the
-    /// others.
+    /// Returns the lines of a script that start this server: often one for the first pod and one
+    /// for the others.
     pub(super) fn script_lines(&self, server: &Server) -> Vec<(String, Place)> {
-        let named: Vec<_> =
-            self.start_lines(server).into_iter().filter(|(_, place)| place.column == 0).collect();
-        if !named.is_empty() {
-            return named;
+        let mut start_lines = self.start_lines(server);
+        start_lines.retain(|(_, place)| is_inside_text(place));
+        if !start_lines.is_empty() {
+            return start_lines;
         }
-        let own = self
-            .container(server)
-            .into_iter()
-            .flat_map(|container| container.items("command"))
-            .filter_map(|(_, word)| word.as_str());
-        let own: Vec<&str> = own.flat_map(str::lines).filter(|line| runs_arguments(line)).collect();
+
+        // No line names the server, but the container's own script may run its arguments.
+        let Some(container) = self.container(server) else { return Vec::new() };
+        let exec_lines: Vec<&str> = container
+            .items("command")
+            .filter_map(|(_, word)| word.as_str())
+            .flat_map(str::lines)
+            .filter(|line| runs_arguments(line))
+            .collect();
         self.lines(server)
             .into_iter()
-            .filter(|(line, place)| place.column == 0 && own.contains(&line.as_str()))
+            .filter(|(line, place)| is_inside_text(place) && exec_lines.contains(&line.as_str()))
             .take(1)
             .collect()
     }
 
-    /// Runs a script before the server and gives it further arguments. `command` is what the
-    /// container's own command becomes.
+    /// Wraps the start of the server in a shell script, which runs `lines` and then the server with
+    /// further `arguments`. `map_word` rewrites each word of the container's own command.
+    ///
+    /// `None` in Compose, and for an unofficial image whose container has no command.
     pub(super) fn wrap(
         &self,
         server: &Server,
         lines: &[String],
         arguments: &str,
-        command: impl Fn(&Value) -> Value,
+        map_word: impl Fn(&Value) -> Value,
     ) -> Option<Edit> {
-        let container = self.container(server).filter(|_| !self.is_compose(server))?;
-        let mut own: Vec<Value> =
-            container.items("command").map(|(_, word)| command(word)).collect();
-        let is_plain = |word: &&str| {
-            !word.is_empty()
-                && word
-                    .chars()
-                    .all(|letter| letter.is_ascii_alphanumeric() || "-_./".contains(letter))
-        };
-        let plain: Option<Vec<&str>> =
-            own.iter().map(|word| word.as_str().filter(is_plain)).collect();
+        if self.is_compose(server) {
+            return None;
+        }
+        let container = self.container(server)?;
+        let command: Vec<Value> =
+            container.items("command").map(|(_, word)| map_word(word)).collect();
         let has_args = container.items("args").next().is_some();
-        let program = match plain {
-            // The entry point gives up root, and loads the modules of Redis 8.
-            _ if own.is_empty() && !container.image().is_official() => return None,
-            _ if own.is_empty() => Some(
-                if has_args { "docker-entrypoint.sh" } else { "docker-entrypoint.sh redis-server" }
-                    .to_owned(),
-            ),
-            Some(words) if !words.contains(&"-c") => Some(words.join(" ")),
-            _ => None,
-        };
-        own.retain(|_| program.is_none());
-        let passes_words = has_args || !own.is_empty();
-        let start = ["exec"]
-            .into_iter()
-            .chain(program.as_deref())
-            .chain(passes_words.then_some("\"$@\""))
-            .chain([arguments]);
-        let script: String = lines
-            .iter()
-            .chain([&Vec::from_iter(start).join(" ")])
-            .flat_map(|line| [line.trim_end(), "\n"])
-            .collect();
-        let words: Vec<Value> = ["sh", "-c", &script]
-            .into_iter()
-            .chain(passes_words.then_some("sh"))
-            .map(Value::from)
-            .collect();
-        let (object, at) = (container.workload.object, format!("{}/command", container.pointer));
-        // Words that stay keep their quotes and comments.
-        let stays = container.json["command"].as_array() == Some(&own);
-        let prepend =
-            stays.then(|| Edit::Prepend { place: object.place_of(&at), values: words.clone() });
-        Some(Edit::FirstOf(
-            prepend.into_iter().chain([Edit::set(object, &at, [words, own].concat())]).collect(),
-        ))
-    }
 
-    /// The DNS name of a pod of the server's StatefulSet.
-    pub(super) fn pod_name(&self, server: &Server, ordinal: u64) -> Option<String> {
-        let object = self.set.get(&server.id.workload)?;
-        Some(format!("{}-{ordinal}.{}", object.name(), object.str_at("/spec/serviceName")?))
+        // The script names the program if it can. Otherwise it gets the old command as parameters.
+        let program = if command.is_empty() {
+            Some(official_entry_point(&container, has_args)?.to_owned())
+        } else {
+            as_unquoted_line(&command)
+        };
+        let parameters = if program.is_some() { Vec::new() } else { command };
+        let has_parameters = has_args || !parameters.is_empty();
+
+        let mut exec_words = vec!["exec"];
+        exec_words.extend(program.as_deref());
+        if has_parameters {
+            exec_words.push("\"$@\"");
+        }
+        exec_words.push(arguments);
+        let exec_line = exec_words.join(" ");
+        let script: String =
+            lines.iter().chain([&exec_line]).flat_map(|line| [line.trim_end(), "\n"]).collect();
+
+        let mut shell = vec![Value::from("sh"), Value::from("-c"), Value::from(script)];
+        if has_parameters {
+            // The first word after the script becomes `$0`.
+            shell.push(Value::from("sh"));
+        }
+        Some(set_command(&container, shell, parameters))
     }
 
     /// Makes a word the first argument of the server. Only for a sketch: a file may have variables
     /// where the objects have values.
     pub(super) fn first_argument(&self, server: &Server, word: &str) -> Option<Edit> {
         let container = self.container(server)?;
-        let words =
-            |field: &str| container.items(field).map(|(_, word)| word.clone()).collect::<Vec<_>>();
-        let is_program = |word: &Value| {
-            word.as_str().is_some_and(|word| word.ends_with("-server") && !word.contains(' '))
-        };
-        let behind = ["command", "args"]
-            .into_iter()
-            .find_map(|field| Some((field, words(field).iter().position(is_program)? + 1)));
-        let (field, index) = match (behind, self.start_line(server)) {
-            (Some(behind), _) => behind,
-            (None, Some((_, place))) => {
-                return Some(Edit::replace(&place, "", "-server", format!("-server {word}")));
+        for field in ["command", "args"] {
+            let program = container.items(field).position(|(_, item)| is_server_program(item));
+            if let Some(index) = program {
+                return Some(insert_word(&container, field, index + 1, word));
             }
-            (None, None) => words("command").is_empty().then_some(("args", 0))?,
-        };
-        let mut words = words(field);
-        words.insert(index, word.into());
-        Some(Edit::set(container.workload.object, &format!("{}/{field}", container.pointer), words))
+        }
+
+        if let Some((_, place)) = self.start_line(server) {
+            return Some(Edit::replace(&place, "", "-server", format!("-server {word}")));
+        }
+        let uses_entry_point = container.items("command").next().is_none();
+        uses_entry_point.then(|| insert_word(&container, "args", 0, word))
     }
 
     /// Appends words to each command line of the server.
     pub(super) fn add_arguments(&self, server: &Server, words: &[&str]) -> Option<Vec<Edit>> {
-        let append =
+        let append_to =
             |(line, place): (String, Place)| self.append(server, &line, &place, &words.join(" "));
-        let in_script: Vec<Edit> = self.script_lines(server).into_iter().map(append).collect();
+        let in_script: Vec<Edit> = self.script_lines(server).into_iter().map(append_to).collect();
         if !in_script.is_empty() {
             return Some(in_script);
         }
+
         let container = self.container(server)?;
-        let field = ["args", "command"].into_iter().find(|field| container.json[field].is_array());
+        let object = container.workload.object;
         let values: Vec<Value> = words.iter().map(|word| (*word).into()).collect();
-        let (object, name) =
-            (container.workload.object, if self.is_compose(server) { "command" } else { "args" });
-        let in_list = match field {
-            Some(field) => Edit::Push {
-                place: object.place_of(&format!("{}/{field}", container.pointer)),
-                values,
-            },
-            None => Edit::set(object, &format!("{}/{name}", container.pointer), values),
+        let list = ["args", "command"].into_iter().find(|field| container.json[field].is_array());
+        let in_list = if let Some(field) = list {
+            Edit::Push { place: object.place_of(&format!("{}/{field}", container.pointer)), values }
+        } else {
+            let name = if self.is_compose(server) { "command" } else { "args" };
+            Edit::set(object, &format!("{}/{name}", container.pointer), values)
         };
-        Some(vec![Edit::FirstOf(
-            self.start_line(server).map(append).into_iter().chain([in_list]).collect(),
-        )])
+
+        let mut alternatives = Vec::from_iter(self.start_line(server).map(append_to));
+        alternatives.push(in_list);
+        Some(vec![Edit::FirstOf(alternatives)])
     }
 
-    /// The same for arguments that a shell must expand.
+    /// Like [`Self::add_arguments`], for arguments that a shell must expand. Wraps the server in a
+    /// script if it has none.
     pub(super) fn add_shell_arguments(
         &self,
         server: &Server,
         arguments: &str,
     ) -> Option<Vec<Edit>> {
         let container = self.container(server)?;
-        let words = ["command", "args"].into_iter().flat_map(|field| container.items(field));
-        let is_script = |word: &str| self.start_line(server).is_some_and(|(line, _)| line == word);
-        if !self.script_lines(server).is_empty()
-            || words.filter_map(|(_, word)| word.as_str()).any(is_script)
-        {
+        let mut words = ["command", "args"]
+            .into_iter()
+            .flat_map(|field| container.items(field))
+            .filter_map(|(_, word)| word.as_str());
+        let is_start_line =
+            |word: &str| self.start_line(server).is_some_and(|(line, _)| line == word);
+
+        let has_script = !self.script_lines(server).is_empty() || words.any(is_start_line);
+        if has_script {
             self.add_arguments(server, &[arguments])
         } else {
             Some(vec![self.wrap(server, &[], arguments, Value::clone)?])
@@ -357,81 +381,159 @@ impl Facts<'_> {
         if let Some(setting) = Self::sentinel_setting(sentinel, name) {
             return Some(vec![Edit::replace(&setting.place, name, setting.values.get(1)?, "yes")]);
         }
-        let is_its_line = |(line, place): &(String, Place)| {
+
+        let is_monitor_line = |(line, place): &(String, Place)| {
             line.starts_with("sentinel monitor")
                 && monitor.is_none_or(|monitor| place.line == monitor.place.line)
         };
-        if let Some((_, place)) = self.lines(sentinel).into_iter().find(is_its_line) {
+        if let Some((_, place)) = self.lines(sentinel).into_iter().find(is_monitor_line) {
             Some(vec![Edit::Insert { place, lines: vec![format!("sentinel {name} yes")] }])
         } else {
             self.add_arguments(sentinel, &["--sentinel", name, "yes"])
         }
     }
 
-    /// Appends to each command of a line that starts the server.
+    /// Appends `words` to each command in `line` that starts the server.
     pub(super) fn append(&self, server: &Server, line: &str, place: &Place, words: &str) -> Edit {
-        let longer = if runs_arguments(line) {
-            Some(format!("{line} {words}"))
+        let new_line = if runs_arguments(line) {
+            format!("{line} {words}")
         } else {
-            with_arguments(line, self.runs(server), words)
+            with_arguments(line, self.runs(server), words).unwrap_or_else(|| line.to_owned())
         };
-        Edit::replace(place, "", line, longer.unwrap_or_else(|| line.to_owned()))
+        Edit::replace(place, "", line, new_line)
     }
 
     /// Changes a setting of Redis where it is written, or adds it to the config file or the command
     /// line.
     pub(super) fn configure(&self, name: &str, value: &str) -> Option<Vec<Edit>> {
-        let (server, config) = (&self.redis.server, &self.redis.server.config);
-        if let Some(setting) = config.setting(name) {
-            let old = setting.values.first().filter(|old| !setting.open && !old.is_empty())?;
-            // `slave-priority` is read as `replica-priority`.
-            let name = name.rsplit("replica").next()?;
-            let repeats = |line: &str| {
-                line.split_once(name).is_some_and(|(_, rest)| {
-                    rest.trim_start_matches([' ', '"', '\'']).starts_with(old)
-                })
-            };
-            // Other starts of a script may have the same argument.
-            let others = self
-                .lines(server)
-                .into_iter()
-                .filter(|(line, place)| place.column == 0 && line.contains("--") && repeats(line));
-            return Some(
-                others
-                    .map(|(_, place)| place)
-                    .chain([setting.place.clone()])
-                    .map(|place| Edit::replace(&place, name, old, value))
-                    .collect(),
-            );
+        let server = &self.redis.server;
+        if let Some(setting) = server.config.setting(name) {
+            return change_setting(self, setting, name, value);
         }
-        let lines = self.lines(server);
-        let is_in_a_file = |name: &str, place: &Place| {
-            lines.iter().any(|(line, at)| {
-                (&at.file, at.line, at.column) == (&place.file, place.line, 0)
-                    && line.starts_with(name)
-            })
+        let Some(place) = place_in_config_file(self) else {
+            return self.add_arguments(server, &[&format!("--{name}"), value]);
         };
-        let written = config
-            .names()
-            .filter_map(|name| Some((name, &config.setting(name)?.place)))
-            .find(|(name, place)| is_in_a_file(name, place));
-        match written {
-            // Above a setting, the new line would separate it from its comment.
-            Some((_, place))
-                if place.file.extension().is_some_and(|extension| extension == "conf") =>
-            {
-                Some(vec![Edit::Append { place: place.clone(), line: format!("{name} {value}") }])
-            }
-            Some((_, place)) => Some(vec![Edit::Insert {
-                place: place.clone(),
-                lines: vec![format!("{name} {value}")],
-            }]),
-            None => self.add_arguments(server, &[&format!("--{name}"), value]),
-        }
+
+        let line = format!("{name} {value}");
+        // Above a setting, the new line would separate that setting from its comment.
+        let edit = if place.file.extension().is_some_and(|extension| extension == "conf") {
+            Edit::Append { place, line }
+        } else {
+            Edit::Insert { place, lines: vec![line] }
+        };
+        Some(vec![edit])
     }
 }
 
-/// Whether it is the last line of a script that runs its arguments.
+/// Replaces the value of a setting that the Redis under test has already. `None` if its old value
+/// is empty or only known at run time.
+fn change_setting(
+    facts: &Facts<'_>,
+    setting: &Setting,
+    name: &str,
+    value: &str,
+) -> Option<Vec<Edit>> {
+    let old_value = setting.values.first()?;
+    if setting.open || old_value.is_empty() {
+        return None;
+    }
+    // `slave-priority` is read as `replica-priority`, so only the end of the name is searched for.
+    let name = name.rsplit("replica").next()?;
+
+    let mut edits = Vec::new();
+    // Other start lines of a script may have the same argument.
+    for (line, place) in facts.lines(&facts.redis.server) {
+        if is_inside_text(&place) && has_argument(&line, name, old_value) {
+            edits.push(Edit::replace(&place, name, old_value, value));
+        }
+    }
+    edits.push(Edit::replace(&setting.place, name, old_value, value));
+    Some(edits)
+}
+
+/// Whether a command line gives the option `name` this value.
+fn has_argument(line: &str, name: &str, value: &str) -> bool {
+    let Some((_, rest)) = line.split_once(name) else { return false };
+    line.contains("--") && rest.trim_start_matches([' ', '"', '\'']).starts_with(value)
+}
+
+/// Returns the location of some setting of the Redis under test that is a line of a config file.
+fn place_in_config_file(facts: &Facts<'_>) -> Option<Place> {
+    let server = &facts.redis.server;
+    let lines = facts.lines(server);
+    for name in server.config.names() {
+        let Some(setting) = server.config.setting(name) else { continue };
+        let is_in_file = lines.iter().any(|(line, place)| {
+            is_inside_text(place) && is_same_line(place, &setting.place) && line.starts_with(name)
+        });
+        if is_in_file {
+            return Some(setting.place.clone());
+        }
+    }
+    None
+}
+
+/// Returns the command line with which an official image starts a container that has no command.
+/// `None` for any other image.
+fn official_entry_point(container: &Container<'_>, has_args: bool) -> Option<&'static str> {
+    if !container.image().is_official() {
+        return None;
+    }
+    // The entry point gives up root, and loads the modules of Redis 8.
+    Some(if has_args { "docker-entrypoint.sh" } else { "docker-entrypoint.sh redis-server" })
+}
+
+/// Joins a command into one line of a script. `None` if a word would need quotes, or the command
+/// runs a script of its own with `-c`.
+fn as_unquoted_line(command: &[Value]) -> Option<String> {
+    let is_safe = |letter: char| letter.is_ascii_alphanumeric() || "-_./".contains(letter);
+    let mut words = Vec::new();
+    for word in command {
+        let word = word.as_str()?;
+        if word.is_empty() || word == "-c" || !word.chars().all(is_safe) {
+            return None;
+        }
+        words.push(word);
+    }
+    Some(words.join(" "))
+}
+
+/// Sets the command of the container to the words of `shell`, followed by `parameters`.
+fn set_command(container: &Container<'_>, shell: Vec<Value>, parameters: Vec<Value>) -> Edit {
+    let object = container.workload.object;
+    let pointer = format!("{}/command", container.pointer);
+
+    let mut alternatives = Vec::new();
+    // If the old words stay, prepending keeps their quotes and comments.
+    if container.json["command"].as_array() == Some(&parameters) {
+        alternatives
+            .push(Edit::Prepend { place: object.place_of(&pointer), values: shell.clone() });
+    }
+    alternatives.push(Edit::set(object, &pointer, [shell, parameters].concat()));
+    Edit::FirstOf(alternatives)
+}
+
+/// Inserts a word into the container's `command` or `args`.
+fn insert_word(container: &Container<'_>, field: &str, index: usize, word: &str) -> Edit {
+    let mut words: Vec<Value> = container.items(field).map(|(_, item)| item.clone()).collect();
+    words.insert(index, word.into());
+    Edit::set(container.workload.object, &format!("{}/{field}", container.pointer), words)
+}
+
+fn is_server_program(word: &Value) -> bool {
+    word.as_str().is_some_and(|word| word.ends_with("-server") && !word.contains(' '))
+}
+
+/// Whether the location is a line of a script or a config file. Such lines have no column.
+fn is_inside_text(place: &Place) -> bool {
+    place.column == 0
+}
+
+fn is_same_line(place: &Place, other: &Place) -> bool {
+    place.file == other.file && place.line == other.line
+}
+
+/// Whether this is the last line of a script that runs its arguments.
 fn runs_arguments(line: &str) -> bool {
     ["exec \"$@\"", "exec docker-entrypoint.sh \"$@\""].iter().any(|start| line.starts_with(start))
 }

@@ -1,5 +1,8 @@
-//! The repair of a finding, applied to objects in memory. Advice takes its cautions and its values
-//! from it.
+//! Applies the repair of a finding to objects in memory. Advice takes its cautions and its Helm
+//! values from the result.
+//!
+//! The edits come from the corrections that a failed step asks for, from the rule's `repair`, or
+//! from the rule's `sketch`. A sketch is never written to a file, so it may invent a value.
 
 use super::{correction_edits, edits_of, guard};
 use crate::{
@@ -9,122 +12,132 @@ use crate::{
 };
 use std::collections::BTreeMap;
 
+/// The edits for a finding, and the objects after these edits.
 pub(super) struct Proposal {
     pub(super) edits: Vec<Edit>,
     pub(super) after: ManifestSet,
 }
 
 impl Proposal {
+    /// `None` if no edits are known for the finding, or they cannot be applied to this set.
     pub(super) fn of(set: &ManifestSet, facts: &Facts<'_>, finding: &Finding) -> Option<Self> {
         let set = addressed(set);
         if is_correction(finding) {
             let (edits, after) = correction_edits::apply(set, facts, finding)?;
             return Some(Self { edits, after });
         }
+
         let rule = Rule::with_id(&finding.id)?;
-        let edits = edits_of(
-            rule.repair.or(rule.sketch)?,
-            &Index::under(&set, facts.set.root),
-            facts.usage,
-            finding,
-        )?;
+        let repair = rule.repair.or(rule.sketch)?;
+        let edits = edits_of(repair, &Index::under(&set, facts.set.root), facts.usage, finding)?;
         Some(Self { after: set.edited(&edits)?, edits })
     }
 }
 
-/// Its rule, if a report may show its advice. `--require` shows an observed hint.
+/// Returns the rule of the finding, if a report may show its advice. `--require` shows an observed
+/// hint.
 fn rule_if_shown(finding: &Finding) -> Option<&'static Rule> {
-    let is_shown = (!finding.is_hint || finding.basis == Basis::Observed)
-        && finding.severity != Severity::Untested;
-    is_shown.then(|| Rule::with_id(&finding.id))?
+    let is_predicted_hint = finding.is_hint && finding.basis != Basis::Observed;
+    if is_predicted_hint || finding.severity == Severity::Untested {
+        return None;
+    }
+    Rule::with_id(&finding.id)
 }
 
-/// Whether a step asks for its edit, and no rule.
+/// Whether the edits of the finding come from a failed step, and not from a rule.
 pub(super) fn is_correction(finding: &Finding) -> bool {
     finding.fix.as_ref().is_some_and(|fix| !fix.corrections.is_empty())
 }
 
-/// Whether its advice is a repair that a report may show.
+/// Whether the finding has a correction or a repair that a report may show.
 pub(super) fn is_advised(finding: &Finding) -> bool {
     is_correction(finding) || rule_if_shown(finding).is_some_and(|rule| rule.repair.is_some())
 }
 
-/// The same for a sketch.
+/// Whether a report may show the advice of the finding, and its rule has a sketch.
 pub(super) fn is_sketched(finding: &Finding) -> bool {
     rule_if_shown(finding).is_some_and(|rule| rule.sketch.is_some())
 }
 
-/// Adds to the advice what the guard says of its repair.
+/// Adds the risks and preparations that the guard finds in a repair to the advice of its finding.
 pub(in crate::rules) fn add_cautions(facts: &Facts<'_>, finding: &mut Finding) {
-    // A sketch may invent a value, so it only tells which of the risks that its rule fears are
-    // real.
-    let is_feared =
-        finding.fix.as_ref().is_some_and(|fix| !fix.safe_for_existing_data) && is_sketched(finding);
-    if facts.usage.needs_no_advice || !is_feared && !is_advised(finding) {
+    if facts.usage.needs_no_advice {
         return;
     }
-    let servers = [&facts.redis.server]
-        .into_iter()
-        .chain(facts.sentinels().into_iter().map(|sentinel| &sentinel.server));
-    let workloads = servers.filter_map(|server| facts.set.get(&server.id.workload));
-    let claim = (!facts.redis.data.volume.outlives_the_pod())
-        .then(|| facts.meant_claim(&facts.redis.server))
-        .flatten();
-    let objects = with_references(facts.set, workloads.chain(claim));
-    let set = ManifestSet { objects: objects.into_iter().cloned().collect(), remarks: Vec::new() };
-    let judged = Proposal::of(&set, facts, finding)
-        .map(|proposal| guard::judge(&set, &proposal.after, &finding.subject));
-    if let (Some(Ok(passed)), Some(fix)) = (judged, &mut finding.fix) {
-        fix.safe_for_existing_data |= is_feared;
-        fix.caution(passed.cautions(), passed.preparations);
+    // A sketch may invent a value, so it is only used to check advice that its rule marks as
+    // unsafe.
+    let is_marked_unsafe = finding.fix.as_ref().is_some_and(|fix| !fix.safe_for_existing_data);
+    let is_unsafe_sketch = is_marked_unsafe && is_sketched(finding);
+    if !is_unsafe_sketch && !is_advised(finding) {
+        return;
+    }
+
+    let before = objects_to_repair(facts);
+    let Some(proposal) = Proposal::of(&before, facts, finding) else { return };
+    let Ok(accepted) = guard::judge(&before, &proposal.after, &finding.subject) else { return };
+    if let Some(fix) = &mut finding.fix {
+        // The guard's answer replaces the rule's mark.
+        fix.safe_for_existing_data |= is_unsafe_sketch;
+        fix.caution(accepted.cautions(), accepted.preparations);
     }
 }
 
-/// The workloads with the ConfigMaps, Secrets and claims that they name.
+/// Returns the workloads of the Redis and its Sentinels, with the objects that they use or are
+/// meant to use.
+fn objects_to_repair(facts: &Facts<'_>) -> ManifestSet {
+    let mut objects: Vec<&Object> =
+        facts.own_servers().filter_map(|server| facts.set.get(&server.id.workload)).collect();
+    if !facts.redis.data.volume.outlives_the_pod() {
+        objects.extend(facts.meant_claim(&facts.redis.server));
+    }
+
+    let objects = with_references(facts.set, objects);
+    ManifestSet { objects: objects.into_iter().cloned().collect(), remarks: Vec::new() }
+}
+
+/// Returns the workloads with the ConfigMaps, Secrets and claims that they name.
 pub(super) fn with_references<'s>(
     set: &Index<'s>,
     workloads: impl IntoIterator<Item = &'s Object>,
 ) -> Vec<&'s Object> {
-    let mut all = BTreeMap::new();
+    let mut objects = BTreeMap::new();
     for workload in workloads {
+        // Any string in the spec may be the name of an object.
         let mut names = Vec::new();
         every_text(&workload.json["spec"], &mut names);
-        let named = |name| {
-            ["ConfigMap", "Secret", "PersistentVolumeClaim"]
-                .map(|kind| set.named(kind, workload.namespace(), name))
-        };
-        all.extend(
-            names
-                .into_iter()
-                .flat_map(named)
-                .flatten()
-                .chain([workload])
-                .map(|object| (object.key(), object)),
-        );
+        for name in names {
+            for kind in ["ConfigMap", "Secret", "PersistentVolumeClaim"] {
+                if let Some(object) = set.named(kind, workload.namespace(), name) {
+                    objects.insert(object.key(), object);
+                }
+            }
+        }
+        objects.insert(workload.key(), workload);
     }
-    all.into_values().collect()
+    objects.into_values().collect()
 }
 
 impl Fix {
-    pub(super) fn caution(&mut self, risks: Vec<String>, preparations: Vec<String>) {
+    /// Replaces the rollout steps by these risks and preparations. Any risk makes the fix unsafe
+    /// for existing data.
+    pub(super) fn caution(&mut self, mut risks: Vec<String>, preparations: Vec<String>) {
         self.safe_for_existing_data &= risks.is_empty();
         self.steps.clear();
-        // A rule's own text may have a step already.
-        let is_said = |step: &String| {
-            ["CONFIG SET appendonly yes", "--cascade=orphan"]
-                .iter()
-                .any(|it| step.contains(it) && self.text.contains(it))
-        };
-        let risks: Vec<String> = risks.into_iter().filter(|step| !is_said(step)).collect();
-        // Steps replace the general caution.
-        let general = self
-            .general_caution()
-            .filter(|_| risks.is_empty() && !preparations.is_empty())
-            .map(str::to_owned);
-        risks
-            .into_iter()
-            .chain(general)
-            .chain(preparations)
-            .for_each(|step| push_new(&mut self.steps, step));
+        risks.retain(|risk| !repeats_advice(risk, &self.text));
+
+        // Reports show the steps instead of the general caution, so it becomes a step itself.
+        if risks.is_empty() && !preparations.is_empty() {
+            risks.extend(self.general_caution().map(str::to_owned));
+        }
+        for step in risks.into_iter().chain(preparations) {
+            push_new(&mut self.steps, step);
+        }
     }
+}
+
+/// Whether the rule's own advice has the command of this step already.
+fn repeats_advice(step: &str, advice: &str) -> bool {
+    ["CONFIG SET appendonly yes", "--cascade=orphan"]
+        .iter()
+        .any(|command| step.contains(command) && advice.contains(command))
 }

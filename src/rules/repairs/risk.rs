@@ -1,5 +1,7 @@
-//! How a repair can harm data that a run does not have. Each function returns what to do before the
-//! rollout.
+//! Finds the ways in which a repair can harm existing data, which a test run does not have.
+//!
+//! Each check compares a Redis, a workload or a field before and after the repair. It returns the
+//! step that the user should take before the rollout, or `None` if there is no such risk.
 
 use crate::manifest::{
     Difference, Index, Object, Quantity,
@@ -8,9 +10,11 @@ use crate::manifest::{
 };
 use serde_json::Value;
 
+const MIB: u64 = 1 << 20;
+
 /// The settings besides `appendonly` that decide which files Redis loads and whether it accepts
 /// them, with their defaults.
-const LOADING: [(&str, &str); 7] = [
+const LOADING_SETTINGS: [(&str, &str); 7] = [
     ("dir", "./"),
     ("dbfilename", "dump.rdb"),
     ("appendfilename", "appendonly.aof"),
@@ -20,37 +24,43 @@ const LOADING: [(&str, &str); 7] = [
     ("cluster-config-file", "nodes.conf"),
 ];
 
-/// All words of a setting. Redis refuses a line with too many, so removing those puts the setting
-/// in force.
-fn setting<'r>(redis: &'r Redis, name: &str, default: &'r str) -> Vec<&'r str> {
-    redis.server.config.setting(name).map_or_else(
-        || vec![default],
-        |setting| setting.values.iter().map(String::as_str).collect(),
-    )
+/// Returns all words of a setting. Redis refuses a line with too many words, so removing those puts
+/// the setting in force.
+fn setting_words<'r>(redis: &'r Redis, name: &str, default: &'r str) -> Vec<&'r str> {
+    match redis.server.config.setting(name) {
+        Some(setting) => setting.values.iter().map(String::as_str).collect(),
+        None => vec![default],
+    }
 }
 
-fn changes(old: &Redis, new: &Redis, name: &str, default: &str) -> bool {
-    setting(old, name, default) != setting(new, name, default)
+fn is_changed(old: &Redis, new: &Redis, name: &str, default: &str) -> bool {
+    setting_words(old, name, default) != setting_words(new, name, default)
 }
 
-/// Whether no volume kept the files of Redis, and it gets none that exists already. Docker Compose
-/// keeps an anonymous volume.
+/// Whether the repaired Redis cannot find files of an earlier version: no volume kept them, and it
+/// gets no volume that exists already.
 pub(super) fn has_no_old_files(set: &Index<'_>, old: &Redis, new: &Redis) -> bool {
-    let Some(workload) =
-        set.get(&old.server.id.workload).filter(|workload| !workload.is_of_compose())
-    else {
+    let Some(workload) = set.get(&old.server.id.workload) else { return false };
+    // Docker Compose keeps an anonymous volume.
+    if workload.is_of_compose() {
         return false;
-    };
-    let is_new = match &new.data.volume {
+    }
+
+    let is_new_volume = match &new.data.volume {
         Volume::Claim { object: Some(claim), .. } => set.get(claim).is_none(),
         Volume::Template { .. } => workload.at("/spec/volumeClaimTemplates").is_none(),
         other => !other.outlives_the_pod(),
     };
-    is_new && !old.data.volume.outlives_the_pod()
+    is_new_volume && !old.data.volume.outlives_the_pod()
 }
 
+/// Warns if `appendonly` changes, because Redis then ignores the files that it loaded before.
 pub(super) fn append_only(old: &Redis, new: &Redis) -> Option<String> {
-    let step = if setting(new, "appendonly", "no") == ["no"] {
+    if !is_changed(old, new, "appendonly", "no") {
+        return None;
+    }
+
+    let step = if setting_words(new, "appendonly", "no") == ["no"] {
         "With appendonly off, Redis ignores an append-only file of an earlier version. Back the \
          data up, and run `SAVE` before the rollout."
     } else {
@@ -58,84 +68,129 @@ pub(super) fn append_only(old: &Redis, new: &Redis) -> Option<String> {
          it. Back the data up. Before the rollout, run `CONFIG SET appendonly yes` on a Redis that \
          has loaded the snapshot, and wait for the rewrite."
     };
-    changes(old, new, "appendonly", "no").then(|| step.into())
+    Some(step.into())
 }
 
-/// Redis starts from other files, or from the data of a master.
-pub(super) fn other_data(sides: [(&Index<'_>, &Redis); 2]) -> Option<String> {
-    let [(_, old), (_, new)] = sides;
-    let [before, after] = sides.map(|(set, Redis { server, data, .. })| {
-        let below = ["subPath", "subPathExpr"].map(|field| {
-            set.get(&server.id.workload)?.at(&format!("{}/{field}", data.mount)).cloned()
-        });
-        (&data.dir, &data.volume, &data.mount_path, &data.below, below)
-    });
-    // `dir /data` may only name the working directory.
-    let is_plain =
-        |redis: &Redis| redis.unknown_dir.is_none() && setting(redis, "dir", "").len() == 1;
-    let has_same_dir = old.data.dir == new.data.dir && is_plain(old) && is_plain(new);
-    let settings = LOADING
+/// Everything in a workload that decides where the files of Redis are stored.
+#[derive(PartialEq)]
+struct DataLocation<'a> {
+    dir: &'a str,
+    volume: &'a Volume,
+    mount_path: &'a str,
+    mounts_below: &'a [(String, Volume)],
+    sub_path: Option<&'a Value>,
+    sub_path_expr: Option<&'a Value>,
+}
+
+impl<'a> DataLocation<'a> {
+    fn new(set: &Index<'a>, redis: &'a Redis) -> Self {
+        let data = &redis.data;
+        let workload = set.get(&redis.server.id.workload);
+        let mount_field = |field: &str| workload?.at(&format!("{}/{field}", data.mount));
+        Self {
+            dir: &data.dir,
+            volume: &data.volume,
+            mount_path: &data.mount_path,
+            mounts_below: &data.below,
+            sub_path: mount_field("subPath"),
+            sub_path_expr: mount_field("subPathExpr"),
+        }
+    }
+}
+
+/// Warns if Redis starts from other files, or from the data of a master.
+pub(super) fn other_data(
+    old_set: &Index<'_>,
+    old: &Redis,
+    new_set: &Index<'_>,
+    new: &Redis,
+) -> Option<String> {
+    let mut changed: Vec<&str> = LOADING_SETTINGS
         .iter()
-        .filter(|(name, default)| changes(old, new, name, default))
-        .map(|(name, _)| *name);
-    let settings = settings.filter(|name| *name != "dir" || !has_same_dir);
-    let follows = new.replicates && !old.replicates || changes(old, new, "replicaof", "");
-    let changed: Vec<&str> = settings
-        .chain((before != after).then_some("the data directory"))
-        .chain(follows.then_some("replicaof"))
+        .filter(|(name, default)| is_changed(old, new, name, default))
+        .map(|(name, _)| *name)
         .collect();
-    (!changed.is_empty()).then(|| {
-        format!(
-            "The change to {} decides which data Redis loads, and an earlier version may have \
-             left some. Back the data up, and move it to where Redis will load it from.",
-            changed.join(" and ")
-        )
-    })
+    // `dir /data` may only name the working directory.
+    if old.data.dir == new.data.dir && has_known_dir(old) && has_known_dir(new) {
+        changed.retain(|name| *name != "dir");
+    }
+
+    if DataLocation::new(old_set, old) != DataLocation::new(new_set, new) {
+        changed.push("the data directory");
+    }
+    let becomes_replica = new.replicates && !old.replicates;
+    if becomes_replica || is_changed(old, new, "replicaof", "") {
+        changed.push("replicaof");
+    }
+
+    if changed.is_empty() {
+        return None;
+    }
+    Some(format!(
+        "The change to {} decides which data Redis loads, and an earlier version may have left \
+         some. Back the data up, and move it to where Redis will load it from.",
+        changed.join(" and ")
+    ))
 }
 
-/// A script no longer removes a file, so Redis loads it.
+/// Whether the data directory is known, and a `dir` line that sets it is valid.
+fn has_known_dir(redis: &Redis) -> bool {
+    redis.unknown_dir.is_none() && setting_words(redis, "dir", "").len() == 1
+}
+
+/// Warns if a script no longer removes a file, so that Redis loads it.
 pub(super) fn kept_file(difference: &Difference) -> Option<String> {
-    let removals = |value: Option<&Value>| {
-        let mut texts = Vec::new();
-        value.into_iter().for_each(|value| every_text(value, &mut texts));
-        texts
-            .iter()
-            .flat_map(|text| text.split(|letter: char| !letter.is_alphanumeric()))
-            .filter(|word| *word == "rm")
-            .count()
-    };
     let step = "Redis will load the files that its start removed until now. Back the data up, and \
                 check that they are not outdated.";
-    (removals(difference.after.as_ref()) < removals(difference.before.as_ref()))
-        .then(|| step.into())
+    let removes_less =
+        count_removals(difference.after.as_ref()) < count_removals(difference.before.as_ref());
+    removes_less.then(|| step.into())
 }
 
+/// Counts the word `rm` in all strings of a field.
+fn count_removals(field: Option<&Value>) -> usize {
+    let Some(field) = field else { return 0 };
+    let mut texts = Vec::new();
+    every_text(field, &mut texts);
+    texts
+        .iter()
+        .flat_map(|text| text.split(|letter: char| !letter.is_alphanumeric()))
+        .filter(|word| *word == "rm")
+        .count()
+}
+
+/// Warns if Redis gets another `maxmemory-policy`, and the new one evicts keys.
 pub(super) fn eviction(old: &Redis, new: &Redis) -> Option<String> {
-    let (name, never) = ("maxmemory-policy", "noeviction");
+    const POLICY: &str = "maxmemory-policy";
+    const NO_EVICTION: &str = "noeviction";
+
     let step = "With the new `maxmemory-policy`, a full Redis deletes keys. Check that it holds \
                 none that must be kept.";
-    (changes(old, new, name, never) && setting(new, name, never) != [never]).then(|| step.into())
+    let evicts = setting_words(new, POLICY, NO_EVICTION) != [NO_EVICTION];
+    (evicts && is_changed(old, new, POLICY, NO_EVICTION)).then(|| step.into())
 }
 
-/// Redis may hold more today than the new `maxmemory` allows.
+/// Warns if Redis may hold more today than the new `maxmemory` allows.
 pub(super) fn lower_maxmemory(set: &Index<'_>, old: &Redis, new: &Redis) -> Option<String> {
+    let new_maxmemory = new.maxmemory().flatten()?;
+
     // A line with further words was never in force.
-    let was_valid = setting(old, "maxmemory", "0").len() == 1;
-    let (maxmemory, most) = (
-        new.maxmemory()??,
-        old.maxmemory().flatten().filter(|_| was_valid).or_else(|| old.memory_limit(set)),
-    );
-    most.is_none_or(|most| maxmemory < most).then(|| {
-        format!(
-            "Check that `used_memory` of `INFO memory` is below {} MiB: above it, Redis refuses \
-             writes or evicts keys.",
-            maxmemory >> 20
-        )
-    })
+    let was_valid = setting_words(old, "maxmemory", "0").len() == 1;
+    let old_maxmemory = if was_valid { old.maxmemory().flatten() } else { None };
+    let old_limit = old_maxmemory.or_else(|| old.memory_limit(set));
+    if old_limit.is_some_and(|old_limit| new_maxmemory >= old_limit) {
+        return None;
+    }
+
+    Some(format!(
+        "Check that `used_memory` of `INFO memory` is below {} MiB: above it, Redis refuses \
+         writes or evicts keys.",
+        new_maxmemory / MIB
+    ))
 }
 
-/// A script that creates the first append-only file does not replace an old one, and a run has
-/// none.
+/// Warns if the workload gains a script that creates the first append-only file. The script does
+/// not replace an old file, which a test run never has.
 pub(super) fn stale_file((old, new): (&Object, &Object)) -> Option<String> {
     // A backup sidecar may name the file already.
     let mentions = |object: &Object| object.json.to_string().matches("appendonly.aof").count();
@@ -145,7 +200,7 @@ pub(super) fn stale_file((old, new): (&Object, &Object)) -> Option<String> {
     (mentions(new) > mentions(old)).then(|| step.into())
 }
 
-/// The API server refuses a change to the claim templates of a StatefulSet.
+/// Warns if the claim templates of a StatefulSet change, which the API server refuses.
 pub(super) fn claim_templates((old, new): (&Object, &Object)) -> Option<String> {
     let step = "The claim templates of a StatefulSet cannot change. Back the data up, delete the \
                 StatefulSet with `--cascade=orphan`, and then roll the change out.";
@@ -153,28 +208,34 @@ pub(super) fn claim_templates((old, new): (&Object, &Object)) -> Option<String> 
         .then(|| step.into())
 }
 
-/// The API server lets a claim only grow.
+/// Warns if the spec of a claim changes. The API server only lets a claim grow.
 pub(super) fn other_claim(difference: &Difference) -> Option<String> {
     let size =
         |value: &Option<Value>| value.as_ref().and_then(Quantity::of_limit).map(Quantity::units);
     let grows = difference.pointer.ends_with("/requests/storage")
         && size(&difference.after) > size(&difference.before);
-    let is_of_claim =
+    let is_in_claim_spec =
         difference.key.kind == "PersistentVolumeClaim" && difference.pointer.starts_with("/spec");
-    (is_of_claim && !grows).then(|| {
-        "An existing claim cannot change in this way. Copy its data before you replace it.".into()
-    })
+
+    let step = "An existing claim cannot change in this way. Copy its data before you replace it.";
+    (is_in_claim_spec && !grows).then(|| step.into())
 }
 
+/// Warns if the container gets a lower memory limit, or its first one. The limits are in bytes.
 pub(super) fn lower_memory_limit(old: Option<u64>, new: Option<u64>) -> Option<String> {
-    let limit = new.filter(|new| old.is_none_or(|old| *new < old))?;
+    let new_limit = new?;
+    if old.is_some_and(|old_limit| new_limit >= old_limit) {
+        return None;
+    }
+
     Some(format!(
         "Check that `used_memory_rss` of `INFO memory` is well below {} MiB: at its limit, Redis \
          is killed.",
-        limit >> 20
+        new_limit / MIB
     ))
 }
 
+/// Warns if the image changes.
 pub(super) fn other_image(old: &Redis, new: &Redis) -> Option<String> {
     let step = "Another version may not read the data files of this one. Back the data up.";
     (old.server.id.image != new.server.id.image).then(|| step.into())

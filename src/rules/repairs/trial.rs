@@ -1,5 +1,8 @@
-//! Follows advice in memory, and runs the rules again on each Redis that reads a changed line. It
-//! renders nothing.
+//! Tries advice out before it is shown, to find what else it would break.
+//!
+//! A trial applies the edits of a finding in memory and runs the rules again. It does so first for
+//! the Redis of the finding, and then for each other Redis that reads a changed line, as overlays
+//! of one base do. Nothing is rendered again.
 
 use super::{
     Shift, concerned,
@@ -23,24 +26,24 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-/// Advice names at most so many findings that it brings to its own Redis.
+/// Advice names at most this many of the findings that it causes in its own Redis.
 const MOST_NAMED: usize = 2;
 const FIX_BESIDE_A_CACHE: &str = "Move the data that must be kept to a Redis of its own. This one \
                                   is a cache, which needs eviction.";
 
-/// What a trial means for advice.
-enum Outcome {
-    /// It stands, with these further sentences.
-    Conditions(String),
-    /// It turns eviction off in a Redis that needs it, so the next advice would undo it.
+/// How the result of a trial changes the advice.
+enum TrialOutcome {
+    /// The advice stands, with these further sentences.
+    Stands(String),
+    /// The advice turns eviction off in a Redis that needs it, so the next advice would undo it.
     DefeatsCache,
-    /// The value that a step asks for brings an error.
-    Harms,
+    /// The value that a step asks for causes an error.
+    CausesError,
 }
 
 /// A deployment that may read a line which advice changes.
 pub(crate) struct Reader {
-    /// As the `system` of its findings.
+    /// The name that its findings have as their `system`.
     pub(crate) name: String,
     pub(crate) set: Arc<ManifestSet>,
     pub(crate) roles: Roles,
@@ -49,10 +52,10 @@ pub(crate) struct Reader {
     pub(crate) redactor: Redactor,
 }
 
-/// Adds to the advice of each finding what else it would break, or withdraws it. Each finding comes
-/// with the name of its reader.
+/// Adds to the advice of each finding what else it would break, or withdraws the advice. Each
+/// finding comes with the name of its deployment.
 pub(crate) fn try_advice<'f>(
-    readers: &[Reader],
+    deployments: &[Reader],
     config: &Config,
     findings: impl IntoIterator<Item = (&'f str, &'f mut Finding)>,
 ) {
@@ -63,83 +66,100 @@ pub(crate) fn try_advice<'f>(
     if findings.is_empty() {
         return;
     }
-    let indices: Vec<Index<'_>> = readers.iter().map(|reader| Index::of(&reader.set)).collect();
-    let trials = Trials::of(
-        readers,
-        &indices,
-        config,
-        findings.iter().map(|(system, finding)| (*system, &**finding)),
-    );
-    // A run has the same finding at several events.
-    let distinct: BTreeMap<_, &Finding> =
-        findings.iter().map(|(system, finding)| (key(system, finding), &**finding)).collect();
-    let distinct = Vec::from_iter(distinct);
-    let tried = on_all_cores(&distinct, |((system, ..), finding)| trials.on_own(system, finding));
-    // Overlays get the same advice for a line of their base.
-    let edits: HashMap<_, &Tried<'_>> =
-        tried.iter().flatten().map(|tried| (&tried.edit, tried)).collect();
-    let edits = Vec::from_iter(edits);
-    let others: HashMap<_, _> =
-        on_all_cores(&edits, |(edit, tried)| (*edit, trials.on_others(tried)))
-            .into_iter()
-            .collect();
-    let conditions = distinct.iter().zip(&tried).filter_map(|((key, _), tried)| {
-        let tried = tried.as_ref()?;
-        Some((key.clone(), tried.outcome(&others[&tried.edit])))
-    });
-    let conditions: HashMap<_, Outcome> = conditions.collect();
+
+    let read_only: Vec<(&str, &Finding)> =
+        findings.iter().map(|(system, finding)| (*system, &**finding)).collect();
+    let outcomes = run_trials(deployments, config, &read_only);
+
     for (system, finding) in findings {
-        match (conditions.get(&key(system, finding)), &mut finding.fix) {
-            (Some(Outcome::Conditions(text)), Some(fix)) => fix.text.push_str(text),
-            (Some(Outcome::DefeatsCache), fix) => {
-                *fix = Some(Fix::advice(FIX_BESIDE_A_CACHE.to_owned(), true));
+        match outcomes.get(&TrialKey::new(system, finding)) {
+            Some(TrialOutcome::Stands(sentences)) => {
+                if let Some(fix) = &mut finding.fix {
+                    fix.text.push_str(sentences);
+                }
             }
-            (Some(Outcome::Harms), fix) => *fix = None,
-            _ => {}
+            Some(TrialOutcome::DefeatsCache) => {
+                finding.fix = Some(Fix::advice(FIX_BESIDE_A_CACHE.to_owned(), true));
+            }
+            Some(TrialOutcome::CausesError) => finding.fix = None,
+            None => {}
         }
     }
 }
 
-/// Equal for findings that need one trial between them.
-fn key(system: &str, finding: &Finding) -> (String, String, String, Option<Place>) {
-    let corrections = finding.fix.as_ref().map(|fix| &fix.corrections);
-    (
-        system.to_owned(),
-        format!("{} {corrections:?}", finding.id),
-        finding.subject.clone(),
-        finding.place.clone(),
-    )
+/// Returns the outcome for each finding whose advice can be applied.
+fn run_trials(
+    deployments: &[Reader],
+    config: &Config,
+    findings: &[(&str, &Finding)],
+) -> HashMap<TrialKey, TrialOutcome> {
+    let indices: Vec<Index<'_>> =
+        deployments.iter().map(|deployment| Index::of(&deployment.set)).collect();
+    let trials = AdviceTrials::new(deployments, &indices, config, findings);
+
+    // A run has the same finding at several events.
+    let distinct: BTreeMap<TrialKey, &Finding> = findings
+        .iter()
+        .map(|&(system, finding)| (TrialKey::new(system, finding), finding))
+        .collect();
+    let distinct = Vec::from_iter(distinct);
+    let followed =
+        on_all_cores(&distinct, |(key, finding)| trials.try_on_own_site(&key.system, finding));
+
+    // Overlays get the same advice for a line of their base, so each edit is tried once.
+    let by_edit: HashMap<_, &FollowedAdvice<'_>> =
+        followed.iter().flatten().map(|advice| (&advice.edit_key, advice)).collect();
+    let by_edit = Vec::from_iter(by_edit);
+    let affected =
+        on_all_cores(&by_edit, |(edit_key, advice)| (*edit_key, trials.try_on_other_sites(advice)));
+    let affected_by_edit: HashMap<_, _> = affected.into_iter().collect();
+
+    let mut outcomes = HashMap::new();
+    for ((key, _), advice) in distinct.iter().zip(&followed) {
+        if let Some(advice) = advice {
+            outcomes.insert(key.clone(), advice.outcome(&affected_by_edit[&advice.edit_key]));
+        }
+    }
+    outcomes
 }
 
-/// What the change that was made for the finding `fixed` brings, the worst first.
+/// Equal for findings that can share one trial.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct TrialKey {
+    system: String,
+    /// The id of the rule, and the corrections that a step asks for.
+    advice: String,
+    subject: String,
+    place: Option<Place>,
+}
+
+impl TrialKey {
+    fn new(system: &str, finding: &Finding) -> Self {
+        let corrections = finding.fix.as_ref().map(|fix| &fix.corrections);
+        Self {
+            system: system.to_owned(),
+            advice: format!("{} {corrections:?}", finding.id),
+            subject: finding.subject.clone(),
+            place: finding.place.clone(),
+        }
+    }
+}
+
+/// Returns the findings that a change causes, the worst first. The change was made to remove the
+/// finding `fixed`.
 pub(crate) fn new_findings(
     [before, after]: [&ManifestSet; 2],
     fixed: &Finding,
     usage: impl Fn(&Applications, &Redis) -> Usage,
 ) -> Vec<Finding> {
-    let predicted = |set: &ManifestSet| {
-        let index = Index::of(set);
-        let roles = Roles::of_index(&index);
-        let applications = Applications::of(&index, &roles);
-        check(&index, &roles, |redis| Usage {
-            needs_no_advice: true,
-            ..usage(&applications, redis)
-        })
-    };
-    // Once Redis keeps its data, the other risks to it show. They were lost with it before.
-    let is_uncovered = |new: &Finding| {
-        category(&fixed.id).is_loss()
-            && (category(&new.id).is_loss() || new.severity == Severity::Warning)
-    };
-    let mut new = predicted(after);
-    new.retain(|finding| {
-        !finding.is_hint
-            && finding.severity != Severity::Untested
-            && finding.id != fixed.id
-            && !is_uncovered(finding)
-    });
-    let old = if new.is_empty() { Vec::new() } else { predicted(before) };
+    let mut new = predict_without_advice(after, &usage);
+    new.retain(|finding| may_be_side_effect(finding, fixed));
+    if new.is_empty() {
+        return new;
+    }
+
     // A hint that becomes a warning was true before.
+    let old = predict_without_advice(before, &usage);
     new.retain(|finding| {
         !old.iter().any(|known| known.has_cause_of(finding) && known.severity >= finding.severity)
     });
@@ -147,367 +167,507 @@ pub(crate) fn new_findings(
     new
 }
 
+fn predict_without_advice(
+    set: &ManifestSet,
+    usage: &impl Fn(&Applications, &Redis) -> Usage,
+) -> Vec<Finding> {
+    let index = Index::of(set);
+    let roles = Roles::of_index(&index);
+    let applications = Applications::of(&index, &roles);
+    check(&index, &roles, |redis| Usage { needs_no_advice: true, ..usage(&applications, redis) })
+}
+
+/// Whether the finding can count against the change that was made for `fixed`.
+fn may_be_side_effect(finding: &Finding, fixed: &Finding) -> bool {
+    if finding.is_hint || finding.severity == Severity::Untested || finding.id == fixed.id {
+        return false;
+    }
+
+    // Once Redis keeps its data, the other risks to that data show. It was lost anyway before.
+    let is_only_uncovered = category(&fixed.id).is_loss()
+        && (category(&finding.id).is_loss() || finding.severity == Severity::Warning);
+    !is_only_uncovered
+}
+
 /// One Redis of one deployment.
 #[derive(Clone, Copy)]
-struct Site<'t> {
-    reader: &'t Reader,
+struct RedisSite<'t> {
+    deployment: &'t Reader,
     set: &'t Index<'t>,
     redis: &'t Redis,
 }
 
-/// A field of a site's object, with the index of the site.
-type Field<'t> = (usize, &'t Object, &'t str);
-
-struct Trials<'t> {
-    config: &'t Config,
-    sites: Vec<Site<'t>>,
-    /// By the name of its reader and the subject of its findings.
-    named: HashMap<(&'t str, String), usize>,
-    /// The sites that have a warning or an error, with its id. They get advice of their own.
-    advised: HashSet<(usize, String)>,
-    /// The fields that each line gives a value.
-    fields: OnceLock<HashMap<Place, Vec<Field<'t>>>>,
+/// The line of the user's files that decides a value of a chart.
+struct ValueLine {
+    place: Place,
+    /// Whether a new value would be written to the same file.
+    is_edited: bool,
 }
 
-/// Advice that was followed on the Redis of its finding.
-struct Tried<'t> {
-    site: Site<'t>,
-    finding: &'t Finding,
-    /// Each with the nearest field at or above it that a file has, and that field's line.
-    changes: Vec<(Difference, Option<(String, Place)>)>,
-    /// Equal for advice that makes the same edit.
-    edit: String,
-    brings: Vec<Finding>,
-}
-
-impl<'t> Site<'t> {
+impl<'t> RedisSite<'t> {
     fn facts(&self, usage: &'t Usage) -> Facts<'t> {
-        Facts::new(self.set, &self.reader.roles, self.redis, usage)
+        Facts::new(self.set, &self.deployment.roles, self.redis, usage)
     }
 
-    /// Its workload and those of its Sentinels.
+    fn own_workload(&self) -> Option<&'t Object> {
+        self.set.get(&self.redis.server.id.workload)
+    }
+
+    /// Returns the workloads of the Sentinels of this Redis, and its own.
     fn workloads(&self) -> Vec<&'t Object> {
         let usage = Usage::default();
-        let servers = self
-            .facts(&usage)
-            .sentinels()
-            .into_iter()
-            .map(|sentinel| &sentinel.server)
-            .chain([&self.redis.server]);
-        servers.filter_map(|server| self.set.get(&server.id.workload)).collect()
+        let sentinels = self.facts(&usage).sentinels();
+        let mut workloads: Vec<&'t Object> = sentinels
+            .iter()
+            .filter_map(|sentinel| self.set.get(&sentinel.server.id.workload))
+            .collect();
+        workloads.extend(self.own_workload());
+        workloads
     }
 
-    /// The objects that its rules read, so that a trial takes no longer in a large set.
-    fn part(&self) -> ManifestSet {
-        let (own, roles) = (self.redis, &self.reader.roles);
-        let follows = |replica: &Redis, master: &Redis| {
-            replica.replicates
-                && replica.server.id.workload.namespace == master.server.id.workload.namespace
-                && replica.server.names_as_master(&master.server)
-        };
-        let peers = roles.redis.iter().filter(|other| follows(other, own) || follows(own, other));
-        let mut workloads = self.workloads();
-        workloads.extend(peers.filter_map(|peer| self.set.get(&peer.server.id.workload)));
-        let keys: Vec<_> = workloads.iter().map(|workload| workload.key()).collect();
+    /// Returns only the objects that the rules read for this Redis, so that a trial takes no longer
+    /// in a large set.
+    fn relevant_objects(&self) -> ManifestSet {
+        let redis = self.redis;
+        let roles = &self.deployment.roles;
+
+        let mut objects = self.workloads();
+        let peers =
+            roles.redis.iter().filter(|other| follows(other, redis) || follows(redis, other));
+        objects.extend(peers.filter_map(|peer| self.set.get(&peer.server.id.workload)));
+
+        let workload_keys: Vec<_> = objects.iter().map(|workload| workload.key()).collect();
         let services = roles
             .servers()
-            .filter(|server| keys.contains(&server.id.workload))
-            .flat_map(|server| &server.services);
-        let around = services
-            .map(|service| &service.key)
-            .chain(&own.budgets)
-            .chain(&own.policies)
-            .filter_map(|key| self.set.get(key));
-        let all = workloads
-            .into_iter()
-            .chain(around)
-            .chain(self.reader.applications.clients_of(self.set, own));
+            .filter(|server| workload_keys.contains(&server.id.workload))
+            .flat_map(|server| &server.services)
+            .map(|service| &service.key);
+        let related_keys = services.chain(&redis.budgets).chain(&redis.policies);
+        objects.extend(related_keys.filter_map(|key| self.set.get(key)));
+        objects.extend(self.deployment.applications.clients_of(self.set, redis));
+
         ManifestSet {
-            objects: with_references(self.set, all).into_iter().cloned().collect(),
+            objects: with_references(self.set, objects).into_iter().cloned().collect(),
             remarks: Vec::new(),
         }
     }
 
-    /// The line of the user's files that decides a value of its chart, and whether a new value goes
-    /// into that file.
-    fn value(&self, key: &str) -> Option<(Place, bool)> {
-        let values =
-            self.reader.releases.values_for(self.set.get(&self.redis.server.id.workload)?)?;
+    /// Returns the line that decides the chart value with this dotted key. `None` if the Redis
+    /// comes from no chart, or there is no such line.
+    fn value_line(&self, key: &str) -> Option<ValueLine> {
+        let values = self.deployment.releases.values_for(self.own_workload()?)?;
         let change = [(format!("/{}", key.replace('.', "/")), Value::Null)];
         let place = values.place(&change)?;
-        let is_edited = values
-            .edits(&change)
-            .iter()
-            .flatten()
-            .filter_map(Edit::file)
-            .any(|file| normal(file) == normal(&place.file));
-        Some((comparable(&place), is_edited))
+        let edits = values.edits(&change).unwrap_or_default();
+        let is_edited =
+            edits.iter().filter_map(Edit::file).any(|file| normal(file) == normal(&place.file));
+        Some(ValueLine { place: with_normal_path(&place), is_edited })
     }
 }
 
-fn comparable(place: &Place) -> Place {
+/// Whether `replica` names `master`, in the same namespace, as its master.
+fn follows(replica: &Redis, master: &Redis) -> bool {
+    replica.replicates
+        && replica.server.id.workload.namespace == master.server.id.workload.namespace
+        && replica.server.names_as_master(&master.server)
+}
+
+/// Normalizes the path of a location, so that the locations of different deployments compare.
+fn with_normal_path(place: &Place) -> Place {
     Place { file: Arc::new(normal(&place.file)), ..place.clone() }
 }
 
-impl<'t> Trials<'t> {
-    fn of<'f>(
-        readers: &'t [Reader],
+/// A field of an object that belongs to a site.
+struct SiteField<'t> {
+    site_index: usize,
+    object: &'t Object,
+    pointer: &'t str,
+}
+
+/// A field that is written in a file, with its line.
+#[derive(Debug)]
+struct WrittenField {
+    pointer: String,
+    place: Place,
+}
+
+/// A change that advice makes to an object, traced back to the user's files.
+struct TracedChange {
+    difference: Difference,
+    /// The nearest written field at or above the changed one. `None` for a new object.
+    written: Option<WrittenField>,
+}
+
+impl TracedChange {
+    fn new(before: &ManifestSet, difference: Difference) -> Self {
+        let written = before
+            .get(&difference.key)
+            .and_then(|object| nearest_written_field(object, &difference.pointer));
+        Self { difference, written }
+    }
+}
+
+fn nearest_written_field(object: &Object, mut at: &str) -> Option<WrittenField> {
+    loop {
+        if let Some(place) = object.places.get(at) {
+            return Some(WrittenField { pointer: at.to_owned(), place: with_normal_path(place) });
+        }
+        at = pointer::parent(at)?;
+    }
+}
+
+/// Advice that was followed on the Redis of its finding.
+struct FollowedAdvice<'t> {
+    site: RedisSite<'t>,
+    finding: &'t Finding,
+    changes: Vec<TracedChange>,
+    /// Equal for advice that makes the same edit.
+    edit_key: String,
+    /// The findings that the advice causes in that Redis.
+    caused: Vec<Finding>,
+}
+
+/// A site that reads a changed line and may suffer from it.
+struct AffectedSite<'t> {
+    site: RedisSite<'t>,
+    /// The findings that the advice causes there.
+    caused: Vec<Finding>,
+}
+
+/// The state that all trials share.
+struct AdviceTrials<'t> {
+    config: &'t Config,
+    sites: Vec<RedisSite<'t>>,
+    /// The index of each site, by the name of its deployment and the subject of its findings.
+    site_indices: HashMap<(&'t str, String), usize>,
+    /// The site index and the rule id of each warning and error. Such a site gets that advice
+    /// itself.
+    advised: HashSet<(usize, String)>,
+    /// The fields that get their value from each line.
+    fields_by_line: OnceLock<HashMap<Place, Vec<SiteField<'t>>>>,
+}
+
+impl<'t> AdviceTrials<'t> {
+    fn new(
+        deployments: &'t [Reader],
         indices: &'t [Index<'t>],
         config: &'t Config,
-        findings: impl Iterator<Item = (&'f str, &'f Finding)>,
+        findings: &[(&str, &Finding)],
     ) -> Self {
-        let sites = readers.iter().zip(indices).flat_map(|(reader, set)| {
-            reader.roles.redis.iter().map(move |redis| Site { reader, set, redis })
-        });
-        let sites: Vec<Site<'t>> = sites.collect();
-        let name = |site: &Site<'t>| {
-            (site.reader.name.as_str(), site.redis.server.id.workload.to_string())
+        let mut sites = Vec::new();
+        let mut site_indices = HashMap::new();
+        for (deployment, set) in deployments.iter().zip(indices) {
+            for redis in &deployment.roles.redis {
+                let name = (deployment.name.as_str(), redis.server.id.workload.to_string());
+                site_indices.entry(name).or_insert(sites.len());
+                sites.push(RedisSite { deployment, set, redis });
+            }
+        }
+
+        let mut trials = Self {
+            config,
+            sites,
+            site_indices,
+            advised: HashSet::new(),
+            fields_by_line: OnceLock::new(),
         };
-        let named =
-            sites.iter().enumerate().rev().map(|(index, site)| (name(site), index)).collect();
-        let trials =
-            Self { config, sites, named, advised: HashSet::new(), fields: OnceLock::new() };
-        let shown = findings.filter(|(_, finding)| !finding.is_hint);
-        let advised = shown
-            .filter_map(|(system, finding)| {
-                Some((trials.site_of(system, finding)?, finding.id.clone()))
-            })
+        for &(system, finding) in findings {
+            if !finding.is_hint
+                && let Some(site_index) = trials.site_index_of(system, finding)
+            {
+                trials.advised.insert((site_index, finding.id.clone()));
+            }
+        }
+        trials
+    }
+
+    /// Returns the index of the site that a finding is about.
+    fn site_index_of(&self, system: &str, finding: &Finding) -> Option<usize> {
+        let index_of = |subject: String| self.site_indices.get(&(system, subject)).copied();
+        if let Some(index) = index_of(finding.subject.clone()) {
+            return Some(index);
+        }
+
+        // The subject is no Redis workload, but Sentinels or a Service, for example.
+        let site = self.sites.iter().find(|site| site.deployment.name == system)?;
+        let redis = concerned(&site.deployment.roles, finding).next()?;
+        index_of(redis.server.id.workload.to_string())
+    }
+
+    /// Follows the advice of a finding on its own Redis. `None` if the advice cannot be applied.
+    fn try_on_own_site(&self, system: &str, finding: &'t Finding) -> Option<FollowedAdvice<'t>> {
+        let site = self.sites[self.site_index_of(system, finding)?];
+        let before = site.relevant_objects();
+        let usage = self.config.usage(&site.deployment.applications, site.redis);
+        let proposal = Proposal::of(&before, &site.facts(&usage), finding)?;
+        let differences = before.differences(&proposal.after);
+        let caused = self.findings_caused_by(site, &before, &differences, finding);
+
+        let changes: Vec<TracedChange> = differences
+            .into_iter()
+            .map(|difference| TracedChange::new(&before, difference))
             .collect();
-        Self { advised, ..trials }
-    }
 
-    fn site_of(&self, system: &str, finding: &Finding) -> Option<usize> {
-        let named = |subject: String| self.named.get(&(system, subject)).copied();
-        named(finding.subject.clone()).or_else(|| {
-            let reader =
-                self.sites.iter().map(|site| site.reader).find(|reader| reader.name == system)?;
-            named(concerned(&reader.roles, finding).next()?.server.id.workload.to_string())
-        })
-    }
-
-    fn on_own(&self, system: &str, finding: &'t Finding) -> Option<Tried<'t>> {
-        let site = self.sites[self.site_of(system, finding)?];
-        let (before, usage) =
-            (site.part(), self.config.usage(&site.reader.applications, site.redis));
-        let differences =
-            before.differences(&Proposal::of(&before, &site.facts(&usage), finding)?.after);
-        let brings = self.run(site, &before, &differences, finding);
-        let with_line = |difference: Difference| {
-            let line = before.get(&difference.key).and_then(|object| {
-                let mut above = std::iter::successors(Some(difference.pointer.as_str()), |at| {
-                    pointer::parent(at)
-                });
-                above.find_map(|at| Some((at.to_owned(), comparable(object.places.get(at)?))))
-            });
-            (difference, line)
-        };
-        let changes: Vec<_> = differences.into_iter().map(with_line).collect();
         // Releases of one chart share its templates, and not their values.
-        let release = (!site.reader.releases.is_empty()).then_some((system, &finding.subject));
+        let release = (!site.deployment.releases.is_empty()).then_some((system, &finding.subject));
         let lines: Vec<_> =
-            changes.iter().map(|(difference, line)| (line, &difference.after)).collect();
-        let edit = format!("{} {release:?} {lines:?}", finding.id);
-        Some(Tried { site, finding, changes, edit, brings })
+            changes.iter().map(|change| (&change.written, &change.difference.after)).collect();
+        let edit_key = format!("{} {release:?} {lines:?}", finding.id);
+
+        Some(FollowedAdvice { site, finding, changes, edit_key, caused })
     }
 
-    /// What the changes bring to a site, whose part is `before`.
-    fn run(
+    /// Returns the findings that the changes cause at a site. `before` holds the relevant objects
+    /// of the site.
+    fn findings_caused_by(
         &self,
-        site: Site<'_>,
+        site: RedisSite<'_>,
         before: &ManifestSet,
         changes: &[Difference],
         fixed: &Finding,
     ) -> Vec<Finding> {
-        let mut after = before.clone();
-        for Difference { key, pointer, after: value, .. } in changes {
-            match (after.objects.iter_mut().find(|object| object.key() == *key), value.clone()) {
-                (Some(object), Some(value)) => _ = pointer::set(&mut object.json, pointer, value),
-                (Some(object), None) => _ = pointer::remove(&mut object.json, pointer),
-                (None, Some(object)) => after.add(object),
-                (None, None) => {}
-            }
-        }
-        // The part has only some of the clients that show the use.
-        let usage = |own: &Applications, redis: &Redis| Usage {
-            connections: self.config.usage(own, redis).connections,
-            ..self.config.usage(&site.reader.applications, redis)
+        let after = apply_changes(before, changes);
+
+        // The relevant objects have only some of the clients that show the use.
+        let usage = |applications: &Applications, redis: &Redis| Usage {
+            connections: self.config.usage(applications, redis).connections,
+            ..self.config.usage(&site.deployment.applications, redis)
         };
-        let (mut new, shifts) =
-            (new_findings([before, &after], fixed, usage), Shift::between(before, &after));
-        for finding in &mut new {
-            finding.place = finding
-                .place
-                .take()
-                .map(|place| shifts.iter().fold(place, |place, shift| shift.undo(place)));
-            finding.text = site.reader.redactor.text(&finding.text);
+        let mut caused = new_findings([before, &after], fixed, usage);
+
+        // The findings must point at the lines that the user's files have now.
+        let shifts = Shift::between(before, &after);
+        for finding in &mut caused {
+            for shift in &shifts {
+                finding.place = finding.place.take().map(|place| shift.undo(place));
+            }
+            finding.text = site.deployment.redactor.text(&finding.text);
         }
-        new
+        caused
     }
 
-    fn fields(&self) -> &HashMap<Place, Vec<Field<'t>>> {
-        self.fields.get_or_init(|| {
-            let mut fields = HashMap::<Place, Vec<Field<'t>>>::new();
-            for (index, site) in self.sites.iter().enumerate().filter(|_| self.sites.len() > 1) {
-                for object in with_references(site.set, site.workloads()) {
-                    object.places.iter().for_each(|(at, place)| {
-                        fields.entry(comparable(place)).or_default().push((
-                            index,
-                            object,
-                            at.as_str(),
-                        ));
-                    });
-                }
-            }
-            fields
-        })
-    }
-
-    /// The sites without this finding that read a changed line and may suffer from it, each with
-    /// what it brings.
-    fn on_others(&self, tried: &Tried<'t>) -> Vec<(Site<'t>, Vec<Finding>)> {
-        let mut changed = BTreeMap::<usize, Vec<Difference>>::new();
-        for (difference, line) in &tried.changes {
-            let Some((above, place)) = line else { continue };
-            for &(index, object, at) in self.fields().get(place).into_iter().flatten() {
-                let pointer = [at, &difference.pointer[above.len()..]].concat();
-                // One line of a Compose file gives several fields, and a file may have another key
-                // in each ConfigMap.
-                let is_same = at == above.as_str()
-                    || difference.before.as_ref().is_some_and(Value::is_string);
-                if is_same
-                    && object.at(&pointer) == difference.before.as_ref()
-                    && !self.advised.contains(&(index, tried.finding.id.clone()))
-                {
-                    changed.entry(index).or_default().push(Difference {
-                        key: object.key(),
-                        pointer,
-                        ..difference.clone()
-                    });
-                }
-            }
+    /// Returns the sites without this finding that read a changed line and may suffer from it.
+    fn try_on_other_sites(&self, advice: &FollowedAdvice<'t>) -> Vec<AffectedSite<'t>> {
+        let mut changes_by_site = self.changes_by_site(advice);
+        if changes_by_site.is_empty() {
+            return Vec::new();
         }
+
         // The advice for a chart changes a value, and not the template.
-        let own = tried
-            .site
-            .set
-            .get(&tried.site.redis.server.id.workload)
-            .filter(|_| !changed.is_empty());
-        if own.is_some_and(|object| tried.site.reader.releases.values_for(object).is_some()) {
-            let key = tried.finding.values_key.as_deref().unwrap_or_default();
-            let line = tried
-                .site
-                .value(key)
-                .filter(|(_, is_edited)| *is_edited && !key.is_empty())
-                .map(|(place, _)| place);
-            changed.retain(|index, _| {
-                line.is_some() && self.sites[*index].value(key).map(|(place, _)| place) == line
+        if let Some(workload) = advice.site.own_workload()
+            && advice.site.deployment.releases.values_for(workload).is_some()
+        {
+            let key = advice.finding.values_key.as_deref().unwrap_or_default();
+            let Some(edited_line) = advice.site.value_line(key) else { return Vec::new() };
+            if key.is_empty() || !edited_line.is_edited {
+                return Vec::new();
+            }
+            changes_by_site.retain(|index, _| {
+                let line = self.sites[*index].value_line(key);
+                line.is_some_and(|line| line.place == edited_line.place)
             });
         }
-        let on_site = |(index, mut changes): (usize, Vec<Difference>)| {
-            let site = self.sites[index];
-            for (added, _) in
-                tried.changes.iter().filter(|(difference, _)| difference.pointer.is_empty())
-            {
-                let mut added = added.clone();
-                added.after.iter_mut().for_each(|object| {
-                    object["metadata"]["namespace"] =
-                        site.redis.server.id.workload.namespace.as_str().into();
-                });
-                changes.push(added);
+
+        changes_by_site
+            .into_iter()
+            .filter_map(|(index, changes)| self.try_on_site(self.sites[index], changes, advice))
+            .collect()
+    }
+
+    /// Returns how the edited lines change the objects of each site without this finding, by the
+    /// index of the site.
+    fn changes_by_site(&self, advice: &FollowedAdvice<'t>) -> BTreeMap<usize, Vec<Difference>> {
+        let mut changes = BTreeMap::<usize, Vec<Difference>>::new();
+        for TracedChange { difference, written } in &advice.changes {
+            let Some(written) = written else { continue };
+            let fields_by_line = self.fields_by_line.get_or_init(|| self.index_fields_by_line());
+            let Some(fields) = fields_by_line.get(&written.place) else { continue };
+
+            let below = &difference.pointer[written.pointer.len()..];
+            let was_text = difference.before.as_ref().is_some_and(Value::is_string);
+            for field in fields {
+                let pointer = [field.pointer, below].concat();
+                // One line of a Compose file gives several fields, and a file may have another key
+                // in each ConfigMap.
+                let is_same_field = field.pointer == written.pointer || was_text;
+                let has_same_value = field.object.at(&pointer) == difference.before.as_ref();
+                let has_own_advice =
+                    self.advised.contains(&(field.site_index, advice.finding.id.clone()));
+                if is_same_field && has_same_value && !has_own_advice {
+                    let key = field.object.key();
+                    let change = Difference { key, pointer, ..difference.clone() };
+                    changes.entry(field.site_index).or_default().push(change);
+                }
             }
-            let brings = self.run(site, &site.part(), &changes, tried.finding);
-            let usage = self.config.usage(&site.reader.applications, site.redis);
-            let needs_data = usage.development.is_none()
-                && usage.kind() != Some(Use::Cache)
-                && !site.redis.replicates;
-            (needs_data || !brings.is_empty()).then_some((site, brings))
-        };
-        changed.into_iter().filter_map(on_site).collect()
+        }
+        changes
+    }
+
+    fn index_fields_by_line(&self) -> HashMap<Place, Vec<SiteField<'t>>> {
+        let mut fields = HashMap::<Place, Vec<SiteField<'t>>>::new();
+        // A single site shares no line with another.
+        if self.sites.len() <= 1 {
+            return fields;
+        }
+
+        for (site_index, site) in self.sites.iter().enumerate() {
+            for object in with_references(site.set, site.workloads()) {
+                for (at, place) in &object.places {
+                    let field = SiteField { site_index, object, pointer: at.as_str() };
+                    fields.entry(with_normal_path(place)).or_default().push(field);
+                }
+            }
+        }
+        fields
+    }
+
+    /// Applies the changes to a site that shares their lines. `None` if they cause no finding there
+    /// and the site has no data to protect.
+    fn try_on_site(
+        &self,
+        site: RedisSite<'t>,
+        mut changes: Vec<Difference>,
+        advice: &FollowedAdvice<'t>,
+    ) -> Option<AffectedSite<'t>> {
+        // The site also gets each object that the advice adds, in its own namespace.
+        let namespace = site.redis.server.id.workload.namespace.as_str();
+        for change in advice.changes.iter().filter(|change| change.difference.pointer.is_empty()) {
+            let mut added = change.difference.clone();
+            if let Some(object) = &mut added.after {
+                object["metadata"]["namespace"] = namespace.into();
+            }
+            changes.push(added);
+        }
+        let caused =
+            self.findings_caused_by(site, &site.relevant_objects(), &changes, advice.finding);
+
+        let usage = self.config.usage(&site.deployment.applications, site.redis);
+        let needs_its_data = usage.development.is_none()
+            && usage.kind() != Some(Use::Cache)
+            && !site.redis.replicates;
+        (needs_its_data || !caused.is_empty()).then_some(AffectedSite { site, caused })
     }
 }
 
-impl Tried<'_> {
-    /// The sentences that its advice lacks.
-    fn conditions(&self, others: &[(Site<'_>, Vec<Finding>)]) -> String {
-        let own = self.brings.iter().take(MOST_NAMED).map(|new| {
-            // Without a line of their own files, variants keep the same advice and are reported
-            // together.
-            let place = new.place.as_ref().filter(|place| {
-                self.finding.place.as_ref().is_none_or(|own| own.file != place.file)
-            });
-            let place = place
-                .map(|place| format!(" ({})", Place { column: 0, ..place.clone() }))
-                .unwrap_or_default();
-            // The rule might advise against the value that the guarantee asks for.
-            let fix = new.fix.as_ref().filter(|_| !is_correction(self.finding));
-            let fix = fix
-                .map(|fix| format!(" {}", self.site.reader.redactor.text(&fix.text)))
-                .unwrap_or_default();
-            format!(" That alone brings {}{place}: {}{fix}", new.id, new.text)
-        });
-        let name = |site: &Site<'_>| {
-            let subject = site
-                .set
-                .get(&site.redis.server.id.workload)
-                .map(Object::subject)
-                .unwrap_or_default();
-            if site.reader.name == self.site.reader.name {
-                subject
-            } else {
-                format!("{subject} in {}", site.reader.name)
-            }
-        };
-        let others =
-            || others.iter().filter(|(site, _)| !std::ptr::eq(site.redis, self.site.redis));
-        let is_further = |new: &&Finding| self.brings.iter().all(|own| own.id != new.id);
-        let harmed: Vec<_> = others()
-            .filter_map(|(site, brings)| Some((site, brings.iter().find(is_further)?)))
-            .collect();
-        let more = |count: usize| {
-            if count > 1 { format!(" and {} more", count - 1) } else { String::new() }
-        };
-        let is_risky = self.finding.fix.as_ref().is_some_and(|fix| !fix.safe_for_existing_data)
-            || self.turns_eviction_on();
-        let at_risk: Vec<_> = others().map(|(site, _)| site).filter(|_| is_risky).collect();
-        let shared = match (harmed.first(), at_risk.first()) {
-            (Some((site, new)), _) => Some(format!(
-                " Do that for this Redis only. The line is shared with {}{}, which would get {}: \
-                 {}",
-                name(site),
-                more(harmed.len()),
-                new.id,
-                new.text
-            )),
-            (None, Some(site)) => Some(format!(
-                " The line is shared with {}{}, whose data it also affects.",
-                name(site),
-                more(at_risk.len())
-            )),
-            (None, None) => None,
-        };
-        own.chain(shared).collect()
+fn apply_changes(before: &ManifestSet, changes: &[Difference]) -> ManifestSet {
+    let mut after = before.clone();
+    for Difference { key, pointer, after: value, .. } in changes {
+        let object = after.objects.iter_mut().find(|object| object.key() == *key);
+        match (object, value.clone()) {
+            (Some(object), Some(value)) => _ = pointer::set(&mut object.json, pointer, value),
+            (Some(object), None) => _ = pointer::remove(&mut object.json, pointer),
+            (None, Some(new_object)) => after.add(new_object),
+            (None, None) => {}
+        }
+    }
+    after
+}
+
+impl FollowedAdvice<'_> {
+    fn outcome(&self, affected: &[AffectedSite<'_>]) -> TrialOutcome {
+        if is_correction(self.finding)
+            && self.caused.iter().any(|new| new.severity == Severity::Error)
+        {
+            return TrialOutcome::CausesError;
+        }
+        if category(&self.finding.id) == Category::Eviction
+            && self.caused.iter().any(|new| category(&new.id) == Category::CacheNeed)
+        {
+            return TrialOutcome::DefeatsCache;
+        }
+
+        let mut sentences: String =
+            self.caused.iter().take(MOST_NAMED).map(|new| self.describe_caused(new)).collect();
+        if let Some(warning) = self.describe_shared_line(affected) {
+            sentences.push_str(&warning);
+        }
+        TrialOutcome::Stands(sentences)
     }
 
-    fn outcome(&self, others: &[(Site<'_>, Vec<Finding>)]) -> Outcome {
-        if is_correction(self.finding)
-            && self.brings.iter().any(|new| new.severity == Severity::Error)
-        {
-            Outcome::Harms
-        } else if category(&self.finding.id) == Category::Eviction
-            && self.brings.iter().any(|new| category(&new.id) == Category::CacheNeed)
-        {
-            Outcome::DefeatsCache
+    /// Returns the sentences about a finding that the advice causes in its own Redis.
+    fn describe_caused(&self, new: &Finding) -> String {
+        // Only a line of another file is named. Without a line of their own files, variants keep
+        // the same advice and are reported together.
+        let own_file = self.finding.place.as_ref().map(|place| &place.file);
+        let place = match &new.place {
+            Some(place) if own_file != Some(&place.file) => {
+                format!(" ({})", Place { column: 0, ..place.clone() })
+            }
+            _ => String::new(),
+        };
+
+        // After a correction, the rule might advise against the value that the guarantee asks for.
+        let fix = match &new.fix {
+            Some(fix) if !is_correction(self.finding) => {
+                format!(" {}", self.site.deployment.redactor.text(&fix.text))
+            }
+            _ => String::new(),
+        };
+        format!(" That alone brings {}{place}: {}{fix}", new.id, new.text)
+    }
+
+    /// Returns a warning if another Redis reads the edited line, and would get a further finding or
+    /// has data at risk.
+    fn describe_shared_line(&self, affected: &[AffectedSite<'_>]) -> Option<String> {
+        let others: Vec<_> = affected
+            .iter()
+            .filter(|other| !std::ptr::eq(other.site.redis, self.site.redis))
+            .collect();
+
+        let is_further = |new: &&Finding| self.caused.iter().all(|own| own.id != new.id);
+        let mut harmed = Vec::new();
+        for other in &others {
+            if let Some(new) = other.caused.iter().find(is_further) {
+                harmed.push((other.site, new));
+            }
+        }
+        if let Some((site, new)) = harmed.first() {
+            return Some(format!(
+                " Do that for this Redis only. The line is shared with {}{}, which would get {}: \
+                 {}",
+                self.name_of(site),
+                and_more(harmed.len()),
+                new.id,
+                new.text
+            ));
+        }
+
+        let first_other = others.first()?;
+        let is_unsafe = self.finding.fix.as_ref().is_some_and(|fix| !fix.safe_for_existing_data);
+        if !is_unsafe && !self.turns_eviction_on() {
+            return None;
+        }
+        Some(format!(
+            " The line is shared with {}{}, whose data it also affects.",
+            self.name_of(&first_other.site),
+            and_more(others.len())
+        ))
+    }
+
+    /// Names the Redis of a site, with its deployment if that is not the one of the advice.
+    fn name_of(&self, site: &RedisSite<'_>) -> String {
+        let subject = site.own_workload().map(Object::subject).unwrap_or_default();
+        if site.deployment.name == self.site.deployment.name {
+            subject
         } else {
-            Outcome::Conditions(self.conditions(others))
+            format!("{subject} in {}", site.deployment.name)
         }
     }
 
     fn turns_eviction_on(&self) -> bool {
-        let policies = |value: &Option<Value>| {
-            value.as_ref().map_or(0, |value| value.to_string().matches("allkeys-").count())
-        };
-        self.changes
-            .iter()
-            .any(|(difference, _)| policies(&difference.after) > policies(&difference.before))
+        self.changes.iter().any(|TracedChange { difference, .. }| {
+            count_eviction_policies(difference.after.as_ref())
+                > count_eviction_policies(difference.before.as_ref())
+        })
     }
+}
+
+/// Counts the policies in a field that evict any key, such as `allkeys-lru`.
+fn count_eviction_policies(field: Option<&Value>) -> usize {
+    field.map_or(0, |value| value.to_string().matches("allkeys-").count())
+}
+
+/// Returns the end of a list that names only the first of `total` items.
+fn and_more(total: usize) -> String {
+    if total > 1 { format!(" and {} more", total - 1) } else { String::new() }
 }

@@ -1,4 +1,8 @@
-//! What a repair achieves, and whether a chart with other values achieves that and nothing else.
+//! Describes the goal of a repair, and checks whether a chart with other values achieves that goal
+//! and nothing else.
+//!
+//! A rule repairs rendered objects, but the user of a chart can only change its values. So the
+//! repair is reduced to a list of wanted results, which any way of writing them may meet.
 
 use crate::manifest::{
     Difference, Index, ManifestSet, ObjectKey, Roles,
@@ -10,15 +14,21 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Settings of which every line counts, not only the last.
-const REPEATED: [&str; 5] =
+const REPEATABLE_SETTINGS: [&str; 5] =
     ["save", "rename-command", "user", "loadmodule", "client-output-buffer-limit"];
-/// The settings and fields that a chart may put behind one switch for persistence. The guard sees
-/// that none gets weaker.
-const PERSISTENCE: [&str; 4] = ["appendonly", "appendfsync", "save", "dir"];
-const STORAGE: [&str; 4] =
-    ["volumes", "volumeMounts", "volumeClaimTemplates", "persistentVolumeClaimRetentionPolicy"];
-const WITH_STORAGE: [&str; 3] = ["strategy", "fsGroup", "initContainers"];
 
+// A chart may put all of these settings and fields behind one switch for persistence. The guard
+// checks that none of them gets weaker.
+const PERSISTENCE_SETTINGS: [&str; 4] = ["appendonly", "appendfsync", "save", "dir"];
+const STORAGE_FIELDS: [&str; 4] =
+    ["volumes", "volumeMounts", "volumeClaimTemplates", "persistentVolumeClaimRetentionPolicy"];
+const STORAGE_RELATED_FIELDS: [&str; 3] = ["strategy", "fsGroup", "initContainers"];
+
+/// A new claim is this many times as large as the memory that Redis may use.
+const CLAIM_SIZE_FACTOR: u64 = 3;
+const GIB: u64 = 1 << 30;
+
+/// Identifies one setting of one server.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SettingKey {
     workload: ObjectKey,
@@ -27,248 +37,317 @@ pub(super) struct SettingKey {
     pub(super) name: String,
 }
 
+/// One result that the chart must render.
 pub(super) enum Want {
-    /// A claim of this size holds the data.
-    Claim(ObjectKey, String),
-    /// A server has this value, or none.
-    Setting(SettingKey, Option<String>),
+    /// A claim holds the data of this workload. `size` is a quantity such as `1Gi`.
+    Claim { workload: ObjectKey, size: String },
+    /// A setting has this value. `None` means that the setting is absent.
+    Setting { key: SettingKey, value: Option<String> },
+    /// A field has the value that it has after the repair.
     Field(Difference),
 }
 
-/// Objects with the settings of their servers.
+/// Rendered objects, with the settings of their servers.
 pub(super) struct Rendering {
     pub(super) set: ManifestSet,
     pub(super) roles: Roles,
     settings: BTreeMap<SettingKey, String>,
 }
 
+/// A setting that differs between two renderings. A value is `None` where the setting is absent.
+struct ChangedSetting<'r> {
+    key: &'r SettingKey,
+    old: Option<&'r String>,
+    new: Option<&'r String>,
+}
+
 impl Rendering {
     pub(super) fn of(set: ManifestSet) -> Self {
         let roles = Roles::of(&set);
-        let key = |server: &Server, name| SettingKey {
-            workload: server.id.workload.clone(),
-            container: server.id.name.clone(),
-            name,
-        };
-        let settings = roles.servers().flat_map(|server| {
-            settings(server).into_iter().map(move |(name, value)| (key(server, name), value))
-        });
-        Self { settings: settings.collect(), set, roles }
+        let mut all_settings = BTreeMap::new();
+        for server in roles.servers() {
+            for (name, value) in settings(server) {
+                let key = SettingKey {
+                    workload: server.id.workload.clone(),
+                    container: server.id.name.clone(),
+                    name,
+                };
+                all_settings.insert(key, value);
+            }
+        }
+        Self { set, roles, settings: all_settings }
     }
 
     pub(super) fn redis(&self, workload: &ObjectKey) -> Option<&Redis> {
         self.roles.redis.iter().find(|redis| redis.server.id.workload == *workload)
     }
 
+    /// Whether these objects have the wanted result.
     pub(super) fn has(&self, want: &Want) -> bool {
         match want {
-            // An existing claim would be a guess, and several pods must not share one.
-            Want::Claim(workload, _) => self.redis(workload).is_some_and(|redis| {
-                redis.claim_size(&Index::of(&self.set)).is_some()
-                    && (redis.server.replicas == Some(1)
-                        || matches!(redis.data.volume, Volume::Template { .. }))
-            }),
-            Want::Setting(key, value) => self.settings.get(key) == value.as_ref(),
-            Want::Field(Difference { key, pointer, after, .. }) => {
-                self.set.get(key).is_some_and(|object| {
-                    object.at(pointer).filter(|value| !value.is_null()) == after.as_ref()
-                })
+            Want::Claim { workload, .. } => {
+                let Some(redis) = self.redis(workload) else { return false };
+                // An existing claim would be a guess, and several pods must not share one.
+                let defines_claim = redis.claim_size(&Index::of(&self.set)).is_some();
+                let has_claim_per_pod = redis.server.replicas == Some(1)
+                    || matches!(redis.data.volume, Volume::Template { .. });
+                defines_claim && has_claim_per_pod
+            }
+            Want::Setting { key, value } => self.settings.get(key) == value.as_ref(),
+            Want::Field(field) => {
+                let Some(object) = self.set.get(&field.key) else { return false };
+                object.at(&field.pointer).filter(|value| !value.is_null()) == field.after.as_ref()
             }
         }
     }
 
-    /// Each setting that differs in `other`, with its value there.
-    fn changed_settings<'r>(
-        &'r self,
-        other: &'r Self,
-    ) -> impl Iterator<Item = (&'r SettingKey, Option<&'r String>)> {
-        let keys: BTreeSet<_> = self.settings.keys().chain(other.settings.keys()).collect();
-        keys.into_iter()
-            .map(|key| (key, other.settings.get(key)))
-            .filter(|(key, value)| self.settings.get(key) != *value)
+    /// Returns each setting that differs in `after`.
+    fn changed_settings<'r>(&'r self, after: &'r Self) -> Vec<ChangedSetting<'r>> {
+        let keys: BTreeSet<&SettingKey> =
+            self.settings.keys().chain(after.settings.keys()).collect();
+
+        let mut changed = Vec::new();
+        for key in keys {
+            let old = self.settings.get(key);
+            let new = after.settings.get(key);
+            if old != new {
+                changed.push(ChangedSetting { key, old, new });
+            }
+        }
+        changed
     }
 
-    /// The words of a field, without comments.
-    fn words(&self, Difference { key, pointer, .. }: &Difference) -> BTreeSet<String> {
-        let Some(object) = self.set.get(key) else { return BTreeSet::new() };
-        let (text, mut texts) = (object.text_at(pointer).map(Value::from), Vec::new());
-        text.as_ref()
-            .or(object.at(pointer))
-            .into_iter()
-            .for_each(|value| every_text(value, &mut texts));
+    /// Returns the words that a field has in these objects, without comments.
+    fn words_of_field(&self, field: &Difference) -> BTreeSet<String> {
+        let Some(object) = self.set.get(&field.key) else { return BTreeSet::new() };
+        let text = object.text_at(&field.pointer).map(Value::from);
+
+        let mut texts = Vec::new();
+        if let Some(value) = text.as_ref().or(object.at(&field.pointer)) {
+            every_text(value, &mut texts);
+        }
         texts
             .into_iter()
             .flat_map(str::lines)
             .filter(|line| !line.trim_start().starts_with('#'))
-            .flat_map(words)
+            .flat_map(split_words)
             .collect()
     }
 
-    /// The words that these fields lack in `other`.
-    fn lost_words<'d>(
+    /// Returns the words that these fields have here and lack in `other`.
+    fn words_missing_in<'d>(
         &self,
         other: &Self,
         fields: impl IntoIterator<Item = &'d Difference>,
     ) -> BTreeSet<String> {
-        fields.into_iter().flat_map(|field| &self.words(field) - &other.words(field)).collect()
+        fields
+            .into_iter()
+            .flat_map(|field| &self.words_of_field(field) - &other.words_of_field(field))
+            .collect()
     }
 }
 
-fn words(line: &str) -> impl Iterator<Item = String> {
+/// Splits a line into words without quotes and leading dashes, so that a command line and a config
+/// file give the same words.
+fn split_words(line: &str) -> impl Iterator<Item = String> {
     let parts = line.split(|letter: char| letter.is_whitespace() || "\"'()\\".contains(letter));
     parts.map(|word| word.trim_start_matches('-').to_owned()).filter(|word| !word.is_empty())
 }
 
-/// The values in force.
-pub(super) fn settings(server: &Server) -> BTreeMap<String, String> {
-    let mut all = BTreeMap::<String, String>::new();
-    for (name, line) in server
-        .config
-        .names()
-        .flat_map(|name| server.config.settings(name).iter().map(move |line| (name, line)))
-    {
-        let (option, values) =
-            line.values.split_at(usize::from(name == "sentinel").min(line.values.len()));
-        let known = all
-            .entry(option.iter().fold(name.to_owned(), |name, option| format!("{name} {option}")))
-            .or_default();
-        *known = if REPEATED.contains(&name) && !known.is_empty() {
-            format!("{known}\n{}", values.join(" "))
-        } else {
-            values.join(" ")
-        };
+/// Returns the words of the name and the value of a setting.
+fn words_of_setting(key: &SettingKey, value: Option<&String>) -> Vec<String> {
+    let mut words: Vec<String> = split_words(&key.name).collect();
+    if let Some(value) = value {
+        words.extend(split_words(value));
     }
-    all
+    words
 }
 
+/// Returns the settings that are in force in a server, by name.
+pub(super) fn settings(server: &Server) -> BTreeMap<String, String> {
+    let mut in_force = BTreeMap::<String, String>::new();
+    for name in server.config.names() {
+        for line in server.config.settings(name) {
+            // The first word after `sentinel` is part of the name.
+            let (full_name, value) = match line.values.split_first() {
+                Some((option, values)) if name == "sentinel" => {
+                    (format!("{name} {option}"), values.join(" "))
+                }
+                _ => (name.to_owned(), line.values.join(" ")),
+            };
+
+            let known = in_force.entry(full_name).or_default();
+            *known = if REPEATABLE_SETTINGS.contains(&name) && !known.is_empty() {
+                format!("{known}\n{value}")
+            } else {
+                value
+            };
+        }
+    }
+    in_force
+}
+
+/// Whether the field, or a field above it, has one of these names.
 fn is_within(field: &Difference, names: &[&str]) -> bool {
     field.pointer.split('/').any(|token| names.contains(&token))
 }
 
 /// Whether a field can bring settings to a server.
 fn carries_settings(field: &Difference) -> bool {
-    ["ConfigMap", "Secret"].contains(&field.key.kind.as_str())
-        || is_within(field, &["command", "args", "env"]) && !is_within(field, &["exec"])
+    // The command below `exec` is that of a probe or a hook.
+    let is_in_start = is_within(field, &["command", "args", "env"]) && !is_within(field, &["exec"]);
+    is_in_start || ["ConfigMap", "Secret"].contains(&field.key.kind.as_str())
 }
 
 fn is_storage(field: &Difference) -> bool {
-    field.key.kind == "PersistentVolumeClaim" && field.before.is_none()
-        || is_within(field, &STORAGE)
+    let adds_to_claim = field.key.kind == "PersistentVolumeClaim" && field.before.is_none();
+    adds_to_claim || is_within(field, &STORAGE_FIELDS)
 }
 
+/// The goal of a repair.
 pub(super) struct Wanted {
+    /// A claim comes first, then settings, then fields.
     pub(super) wants: Vec<Want>,
     /// The words that the repair itself removes.
-    removed: BTreeSet<String>,
+    removed_words: BTreeSet<String>,
     /// The workloads whose settings must stay.
-    spared: BTreeSet<ObjectKey>,
+    spared_workloads: BTreeSet<ObjectKey>,
 }
 
 impl Wanted {
-    /// What differs in `after`. `needs_claim` is a Redis that needs one, even if the repair knows
-    /// no edit for that.
+    /// Derives the goal from the objects before and after a repair. `needs_claim` is a Redis that
+    /// needs a claim, even if the repair knows no edit for that.
     pub(super) fn of(before: &Rendering, after: &Rendering, needs_claim: Option<&Redis>) -> Self {
         let mut fields = before.set.differences(&after.set);
-        let removed = before.lost_words(after, &fields);
-        let settings: Vec<_> = before.changed_settings(after).collect();
-        let lines = settings.iter().flat_map(|(key, value)| [Some(&key.name), *value]).flatten();
-        let said: BTreeSet<String> = lines.flat_map(|line| words(line)).collect();
-        // A new script is more than the settings that it shows.
-        if !settings.is_empty()
-            && after
-                .lost_words(before, fields.iter().filter(|field| carries_settings(field)))
-                .is_subset(&said)
-        {
-            fields.retain(|field| !carries_settings(field));
+        let removed_words = before.words_missing_in(after, &fields);
+        let settings = before.changed_settings(after);
+
+        // If the repair only adds settings, the chart may write them anywhere. But a new script is
+        // more than the settings that it shows.
+        if !settings.is_empty() {
+            let setting_words: BTreeSet<String> = settings
+                .iter()
+                .flat_map(|setting| words_of_setting(setting.key, setting.new))
+                .collect();
+            let carriers = fields.iter().filter(|field| carries_settings(field));
+            let added_words = after.words_missing_in(before, carriers);
+            if added_words.is_subset(&setting_words) {
+                fields.retain(|field| !carries_settings(field));
+            }
         }
+
+        let mut wants = Vec::new();
         let moves_mount = fields.iter().any(|field| field.pointer.ends_with("/mountPath"));
-        let claim = needs_claim.filter(|redis| {
-            !moves_mount
-                && !matches!(redis.data.volume, Volume::Claim { .. } | Volume::Template { .. })
-        });
-        let claim = claim.map(|redis| {
-            let bytes = redis
-                .maxmemory()
-                .flatten()
-                .or(redis.memory_limit(&Index::of(&before.set)))
-                .unwrap_or(1);
-            Want::Claim(
-                redis.server.id.workload.clone(),
-                format!("{}Gi", bytes.saturating_mul(3).div_ceil(1 << 30)),
-            )
-        });
-        fields.retain(|field| claim.is_none() || !is_storage(field));
-        let settings =
-            settings.into_iter().map(|(key, value)| Want::Setting(key.clone(), value.cloned()));
-        let wants =
-            claim.into_iter().chain(settings).chain(fields.into_iter().map(Want::Field)).collect();
-        Self { wants, removed, spared: BTreeSet::new() }
+        if let Some(redis) = needs_claim
+            && !moves_mount
+            && !matches!(redis.data.volume, Volume::Claim { .. } | Volume::Template { .. })
+        {
+            let workload = redis.server.id.workload.clone();
+            wants.push(Want::Claim { workload, size: new_claim_size(before, redis) });
+            fields.retain(|field| !is_storage(field));
+        }
+        for setting in settings {
+            wants.push(Want::Setting { key: setting.key.clone(), value: setting.new.cloned() });
+        }
+        wants.extend(fields.into_iter().map(Want::Field));
+
+        Self { wants, removed_words, spared_workloads: BTreeSet::new() }
     }
 
-    /// A `maxmemory` that suits this workload does not suit one with another memory limit, although
-    /// both may read one config file.
+    /// Requires that workloads with another memory limit than `workload` keep their settings. A
+    /// `maxmemory` that suits `workload` does not suit them, although all may read one config file.
     pub(super) fn spare_other_sizes(&mut self, before: &Rendering, workload: &ObjectKey) {
         let index = Index::of(&before.set);
         let limit =
             |key: &ObjectKey| before.redis(key).and_then(|redis| redis.memory_limit(&index));
         let workloads = before.roles.redis.iter().map(|redis| redis.server.id.workload.clone());
-        self.spared = workloads.filter(|other| limit(other) != limit(workload)).collect();
+        self.spared_workloads = workloads.filter(|other| limit(other) != limit(workload)).collect();
+
+        let spared = &self.spared_workloads;
         self.wants.retain(
-            |want| !matches!(want, Want::Setting(key, _) if self.spared.contains(&key.workload)),
+            |want| !matches!(want, Want::Setting { key, .. } if spared.contains(&key.workload)),
         );
     }
 
     pub(super) fn has_claim(&self) -> bool {
-        matches!(self.wants.first(), Some(Want::Claim(..)))
+        matches!(self.wants.first(), Some(Want::Claim { .. }))
     }
 
-    /// Whether all that differs in `after` is wanted or serves what is. A switch may bring all that
-    /// belongs to persistence.
+    /// Whether every difference between the renderings is wanted, or serves a wanted result.
+    ///
+    /// `is_switch` says that the new values switch persistence on. Such a switch may bring all the
+    /// settings and fields that belong to persistence.
     pub(super) fn explains(&self, before: &Rendering, after: &Rendering, is_switch: bool) -> bool {
-        let settings: Vec<_> = before.changed_settings(after).collect();
-        let is_wanted = |(key, value): &(&SettingKey, Option<&String>)| {
-            self.wants.iter().any(|want| matches!(want, Want::Setting(own, wanted) if own.name == key.name && wanted.as_ref() == *value))
-                || is_switch && (PERSISTENCE.contains(&key.name.as_str()) || !before.settings.contains_key(key))
-        };
-        let mut fields = before.set.differences(&after.set);
-        fields.retain(|field| {
-            !(self.covers(field)
-                || is_switch && (is_storage(field) || is_within(field, &WITH_STORAGE)))
-        });
-        // A chart restarts its pods by an annotation.
-        fields.retain(|field| !is_within(field, &["annotations"]) || field.after.is_none());
-        let old = settings
-            .iter()
-            .flat_map(|(key, _)| [Some(&key.name), before.settings.get(key)])
-            .flatten();
-        let replaced: BTreeSet<String> = old.flat_map(|line| words(line)).collect();
-        // Scripts repeat numbers such as the grace period.
-        let may_go = |word: &String| {
-            self.removed.contains(word) || replaced.contains(word) || word.parse::<u32>().is_ok()
-        };
-        settings.iter().all(is_wanted)
-            && settings.iter().all(|(key, _)| !self.spared.contains(&key.workload))
-            && fields.iter().all(|field| {
-                carries_settings(field) || is_within(field, &["volumes", "volumeMounts"])
-            })
-            && before.lost_words(after, &fields).iter().all(may_go)
-    }
+        let settings = before.changed_settings(after);
+        if !settings.iter().all(|setting| self.allows_setting(setting, is_switch)) {
+            return false;
+        }
 
-    /// Whether it is a wanted field, or the same change in another workload or container.
-    fn covers(&self, field: &Difference) -> bool {
-        self.wants.iter().any(|want| {
-            let Want::Field(wanted) = want else { return false };
-            let names =
-                [field, wanted].map(|field| field.pointer.rsplit('/').take(2).collect::<Vec<_>>());
-            let is_twin = names[0] == names[1]
-                && (&field.before, &field.after) == (&wanted.before, &wanted.after);
-            let below = field.pointer.strip_prefix(&wanted.pointer);
-            is_twin
-                || field.key == wanted.key
-                    && below.is_some_and(|below| {
-                        wanted.after.as_ref().and_then(|value| pointer::get(value, below))
-                            == field.after.as_ref().filter(|value| !value.is_null())
-                    })
+        // Any other field may only change in order to bring settings to a server.
+        let mut other_fields = before.set.differences(&after.set);
+        other_fields.retain(|field| !self.allows_field(field, is_switch));
+        let only_carry_settings = other_fields
+            .iter()
+            .all(|field| carries_settings(field) || is_within(field, &["volumes", "volumeMounts"]));
+        if !only_carry_settings {
+            return false;
+        }
+
+        let replaced_words: BTreeSet<String> = settings
+            .iter()
+            .flat_map(|setting| words_of_setting(setting.key, setting.old))
+            .collect();
+        before.words_missing_in(after, &other_fields).iter().all(|word| {
+            // Scripts repeat numbers such as the grace period.
+            let is_number = word.parse::<u32>().is_ok();
+            is_number || self.removed_words.contains(word) || replaced_words.contains(word)
         })
     }
+
+    fn allows_setting(&self, setting: &ChangedSetting<'_>, is_switch: bool) -> bool {
+        if self.spared_workloads.contains(&setting.key.workload) {
+            return false;
+        }
+
+        let name = setting.key.name.as_str();
+        let is_wanted = self.wants.iter().any(|want| {
+            let Want::Setting { key, value } = want else { return false };
+            key.name == name && value.as_ref() == setting.new
+        });
+        let may_come_with_switch = PERSISTENCE_SETTINGS.contains(&name) || setting.old.is_none();
+        is_wanted || (is_switch && may_come_with_switch)
+    }
+
+    fn allows_field(&self, field: &Difference, is_switch: bool) -> bool {
+        let is_wanted = self
+            .wants
+            .iter()
+            .any(|want| matches!(want, Want::Field(wanted) if is_wanted_change(field, wanted)));
+        let may_come_with_switch = is_storage(field) || is_within(field, &STORAGE_RELATED_FIELDS);
+        // A chart restarts its pods by an annotation.
+        let sets_annotation = is_within(field, &["annotations"]) && field.after.is_some();
+        is_wanted || sets_annotation || (is_switch && may_come_with_switch)
+    }
+}
+
+/// Returns the size of a new claim for this Redis, in whole GiB.
+fn new_claim_size(rendering: &Rendering, redis: &Redis) -> String {
+    let memory_limit = redis.memory_limit(&Index::of(&rendering.set));
+    let bytes = redis.maxmemory().flatten().or(memory_limit).unwrap_or(1);
+    format!("{}Gi", bytes.saturating_mul(CLAIM_SIZE_FACTOR).div_ceil(GIB))
+}
+
+/// Whether `field` is the wanted change, a part of it, or the same change in another workload or
+/// container.
+fn is_wanted_change(field: &Difference, wanted: &Difference) -> bool {
+    let has_same_last_keys =
+        field.pointer.rsplit('/').take(2).eq(wanted.pointer.rsplit('/').take(2));
+    if has_same_last_keys && field.before == wanted.before && field.after == wanted.after {
+        return true;
+    }
+
+    let Some(below) = field.pointer.strip_prefix(&wanted.pointer) else { return false };
+    let wanted_value = wanted.after.as_ref().and_then(|value| pointer::get(value, below));
+    let new_value = field.after.as_ref().filter(|value| !value.is_null());
+    field.key == wanted.key && wanted_value == new_value
 }

@@ -96,7 +96,7 @@ fn messages_comments_digests_and_names_change_no_finding() {
             verdict(&edited(example, &disguise)),
         ];
         verdicts.iter_mut().for_each(|(labels, _)| {
-            labels.retain(|label| !ABOUT_THE_TAG.iter().any(|id| label.ends_with(*id)))
+            labels.retain(|label| !ABOUT_THE_TAG.iter().any(|id| label.ends_with(*id)));
         });
         assert_eq!(verdicts[0], verdicts[1], "{example}");
     }

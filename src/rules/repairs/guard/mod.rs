@@ -1,5 +1,8 @@
 //! Judges a repair by the rendered objects before and after it: nothing is weakened, and nothing
 //! else changes.
+//!
+//! The guard rejects a repair with the reason. For a repair that it accepts, it lists the risks to
+//! existing data and the steps to take before the rollout.
 
 #[cfg(test)]
 mod tests;
@@ -8,22 +11,24 @@ use super::risk;
 use crate::{
     base::products,
     manifest::{
-        Container, Index, ManifestSet, Object, ObjectKey, Roles, Workload,
+        Container, Difference, Index, ManifestSet, Object, ObjectKey, Roles, Workload,
         applications::is_for_readers,
-        roles::{Redis, Server},
+        roles::{Redis, Server, Volume},
     },
     verdicts::finding::Correction,
 };
+use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// Settings that decide who may log in.
-const LOGIN: [&str; 7] =
+const LOGIN_SETTINGS: [&str; 7] =
     ["requirepass", "user", "aclfile", "tls-port", "tls-auth-clients", "protected-mode", "bind"];
-/// The kinds that a repair may add.
-const ADDED: [&str; 2] = ["PersistentVolumeClaim", "ConfigMap"];
+
+/// The kinds of objects that a repair may add.
+const ADDABLE_KINDS: [&str; 2] = ["PersistentVolumeClaim", "ConfigMap"];
 
 /// The fields of a workload whose effects are judged, or that cannot touch data or access.
-const UNDERSTOOD: [&str; 9] = [
+const UNDERSTOOD_FIELDS: [&str; 9] = [
     "resources",
     "startupProbe",
     "readinessProbe",
@@ -35,118 +40,153 @@ const UNDERSTOOD: [&str; 9] = [
     "volumeClaimTemplates",
 ];
 
-/// What is to be said of a repair that passes.
+/// The length of the hash that Kustomize appends to the name of a generated ConfigMap.
+const KUSTOMIZE_HASH_LENGTH: usize = 10;
+
+/// The guard's notes about a repair that it accepts.
 #[derive(Debug, Default)]
 pub(crate) struct Passed {
-    /// The workloads that it may change.
+    /// The workloads that the repair may change.
     pub(crate) workloads: BTreeSet<String>,
-    /// How it can harm data that a run does not have.
+    /// How the repair can harm existing data, which a test run does not have.
     pub(crate) risks: Vec<String>,
-    /// How it changes the data that Redis starts with. A rollout may miss that: the old manifests
-    /// may not even start.
+    /// How the repair changes the data that Redis starts with. A test rollout may miss that: the
+    /// old manifests may not even start.
     pub(crate) other_data: Vec<String>,
-    /// What to do once before its rollout.
+    /// Steps to take once before the rollout.
     pub(crate) preparations: Vec<String>,
     /// The steps about old files, where Redis starts on a volume that cannot have any.
-    needless: Vec<String>,
+    needless_steps: Vec<String>,
 }
 
 impl Passed {
-    /// The steps that advice prints.
+    /// Returns the steps about risks that advice prints.
     pub(super) fn cautions(&self) -> Vec<String> {
         self.risks
             .iter()
             .chain(&self.other_data)
-            .filter(|step| !self.needless.contains(step))
+            .filter(|step| !self.needless_steps.contains(step))
             .cloned()
             .collect()
     }
 }
 
-/// One side of the change.
-struct Side<'s> {
-    set: &'s Index<'s>,
-    roles: Roles,
-}
-
 /// Judges a change that was made for a finding about `subject`.
 ///
 /// # Errors
-/// Why it must be dropped.
+/// The reason why the change must be dropped.
 pub(crate) fn judge(
     before: &ManifestSet,
     after: &ManifestSet,
     subject: &str,
 ) -> Result<Passed, String> {
     let after = with_old_names(before, after);
-    let indices = [Index::of(before), Index::of(&after)];
-    let [old, new] = indices.each_ref().map(|set| Side { set, roles: Roles::of_index(set) });
-    let own = old.deployment_of(subject);
-    let sentinels = old.roles.sentinels.iter().map(|sentinel| &sentinel.server);
-    for sentinel in sentinels.filter(|server| {
-        server.id.workload.to_string() == subject && !old.runs_redis(&server.id.workload)
-    }) {
-        if let Some(cluster) = old
-            .roles
-            .redis
-            .iter()
-            .find(|redis| redis.is_cluster() && sentinel.names_as_master(&redis.server))
-        {
+    let old_index = Index::of(before);
+    let new_index = Index::of(&after);
+    let old = AnalyzedSet::new(&old_index);
+    let new = AnalyzedSet::new(&new_index);
+    reject_sentinels_of_cluster(&old, subject)?;
+
+    let own_servers = old.deployment_of(subject);
+    let mut passed = Passed {
+        workloads: own_servers.iter().map(|server| server.id.workload.to_string()).collect(),
+        ..Passed::default()
+    };
+    for difference in before.differences(&after) {
+        if !is_allowed(&difference, &old, &own_servers, subject) {
+            let key = &difference.key;
+            return Err(format!("it would change {key}"));
+        }
+        passed.other_data.extend(risk::kept_file(&difference));
+    }
+
+    reject_changes_to_other_containers(&old, &new, &own_servers, subject)?;
+    judge_effects(&old, &new, passed)
+}
+
+/// Rejects any repair of Sentinels that have a workload of their own and watch a Redis Cluster.
+fn reject_sentinels_of_cluster(old: &AnalyzedSet<'_>, subject: &str) -> Result<(), String> {
+    for sentinel in &old.roles.sentinels {
+        let server = &sentinel.server;
+        if server.id.workload.to_string() != subject || old.runs_redis(&server.id.workload) {
+            continue;
+        }
+
+        let mut clusters = old.roles.redis.iter().filter(|redis| redis.is_cluster());
+        if let Some(cluster) = clusters.find(|redis| server.names_as_master(&redis.server)) {
             return Err(format!(
                 "these Sentinels watch {}, a Cluster, which fails over by itself; remove them",
                 cluster.server.id.workload
             ));
         }
     }
-    let mut passed = Passed {
-        workloads: own.iter().map(|server| server.id.workload.to_string()).collect(),
-        ..Passed::default()
-    };
-    for difference in before.differences(&after) {
-        let (key, is_whole) = (&difference.key, difference.pointer.is_empty());
-        // A chart restarts its pods by a checksum of their config.
-        let is_checksum = difference.pointer.contains("/annotations/checksum");
-        let is_allowed = match (key.kind.as_str(), difference.before.is_some()) {
-            ("Secret", true) => difference
-                .pointer
-                .rsplit_once('.')
-                .is_some_and(|(_, extension)| ["conf", "sh"].contains(&extension)),
-            ("NetworkPolicy" | "Secret", _) => false,
-            (kind, false) if is_whole => ADDED.contains(&kind),
-            (_, true) if is_whole => false,
-            // Its readers are compared below.
-            ("ConfigMap", _) => true,
-            // Values count by the objects that the chart makes of them.
-            ("HelmRelease", _) => difference.pointer.split('/').nth(2) == Some("values"),
-            ("Application", _) => difference.pointer.split('/').any(|token| token == "helm"),
-            _ => is_checksum || key.to_string() == subject || old.belongs_to(&own, key),
-        };
-        if !is_allowed {
-            return Err(format!("it would change {key}"));
+    Ok(())
+}
+
+/// Whether a repair of `subject` and its servers may make this difference.
+fn is_allowed(
+    difference: &Difference,
+    old: &AnalyzedSet<'_>,
+    own_servers: &[&Server],
+    subject: &str,
+) -> bool {
+    let Difference { key, pointer, .. } = difference;
+    let is_whole_object = pointer.is_empty();
+    let existed = difference.before.is_some();
+
+    match key.kind.as_str() {
+        "NetworkPolicy" => false,
+        // Only a config file or a script in a Secret may change.
+        "Secret" => existed && (pointer.ends_with(".conf") || pointer.ends_with(".sh")),
+        kind if is_whole_object => !existed && ADDABLE_KINDS.contains(&kind),
+        // The containers that read it are compared separately.
+        "ConfigMap" => true,
+        // Values count by the objects that the chart makes of them.
+        "HelmRelease" => pointer.split('/').nth(2) == Some("values"),
+        "Application" => pointer.split('/').any(|token| token == "helm"),
+        _ => {
+            // A chart restarts its pods by a checksum of their config.
+            let is_checksum = pointer.contains("/annotations/checksum");
+            is_checksum || key.to_string() == subject || old.belongs_to(own_servers, key)
         }
-        passed.other_data.extend(risk::kept_file(&difference));
     }
-    for container in before.workloads().flat_map(|workload| workload.containers()) {
+}
+
+/// Rejects a repair that changes a container other than the servers under repair, their init
+/// containers, or a Job that is the subject.
+fn reject_changes_to_other_containers(
+    old: &AnalyzedSet<'_>,
+    new: &AnalyzedSet<'_>,
+    own_servers: &[&Server],
+    subject: &str,
+) -> Result<(), String> {
+    for container in old.set.all.workloads().flat_map(|workload| workload.containers()) {
         let key = container.workload.object.key();
-        let is_own = own.iter().any(|server| {
+        let is_own = own_servers.iter().any(|server| {
             server.id.workload == key && (container.init || server.id.pointer == container.pointer)
-        }) || key.kind == "Job" && key.to_string() == subject;
-        let twin = new.set.get(&key).and_then(Workload::of).and_then(|workload| {
-            workload.containers().find(|twin| twin.name() == container.name())
         });
-        if !is_own && twin.is_none_or(|twin| old.input(&container) != new.input(&twin)) {
+        let is_subject_job = key.kind == "Job" && key.to_string() == subject;
+        if is_own || is_subject_job {
+            continue;
+        }
+
+        let is_unchanged = new
+            .container_named(&key, container.name())
+            .is_some_and(|changed| old.fingerprint(&container) == new.fingerprint(&changed));
+        if !is_unchanged {
             return Err(format!("it would change container {} of {key}", container.name()));
         }
     }
-    with_effects(&old, &new, passed)
+    Ok(())
 }
 
 /// Whether [`judge_correction`] knows what such a change can do.
 pub(super) fn understands(correction: &Correction) -> bool {
     match correction {
         Correction::Setting { name, .. } => {
-            !LOGIN.contains(&name.as_str())
-                && !["port", "tls-", "acl-", "enable-"].iter().any(|start| name.starts_with(start))
+            let is_about_access = LOGIN_SETTINGS.contains(&name.as_str())
+                || ["port", "tls-", "acl-", "enable-"].iter().any(|start| name.starts_with(start));
+            !is_about_access
         }
         Correction::Field { object, pointer, value } => match object.kind.as_str() {
             "PersistentVolumeClaim" | "PodDisruptionBudget" => pointer.starts_with("/spec/"),
@@ -154,7 +194,7 @@ pub(super) fn understands(correction: &Correction) -> bool {
                 pointer == "/spec/type" && value.as_ref().is_none_or(|kind| *kind == "ClusterIP")
             }
             "Deployment" | "StatefulSet" | "DaemonSet" | "Pod" => {
-                pointer.split('/').any(|name| UNDERSTOOD.contains(&name))
+                pointer.split('/').any(|name| UNDERSTOOD_FIELDS.contains(&name))
             }
             _ => false,
         },
@@ -162,144 +202,235 @@ pub(super) fn understands(correction: &Correction) -> bool {
 }
 
 /// Judges a change of the very setting or field that a step names, which may belong to any
-/// workload.
+/// workload. The error is the reason why the change must be dropped.
 pub(super) fn judge_correction(
     before: &ManifestSet,
     after: &ManifestSet,
 ) -> Result<Passed, String> {
-    let indices = [Index::of(before), Index::of(after)];
-    let [old, new] = indices.each_ref().map(|set| Side { set, roles: Roles::of_index(set) });
+    let old_index = Index::of(before);
+    let new_index = Index::of(after);
+    let old = AnalyzedSet::new(&old_index);
+    let new = AnalyzedSet::new(&new_index);
+
     let mut passed = Passed::default();
     for difference in before.differences(after) {
         let key = &difference.key;
-        let [old_refusals, new_refusals] =
-            [before, after].map(|set| set.get(key).map(|object| object.refusals().len()));
-        if new_refusals > old_refusals {
+        let count_refusals = |set: &ManifestSet| set.get(key).map(|object| object.refusals().len());
+        if count_refusals(after) > count_refusals(before) {
             return Err(format!("the API server would refuse {key}"));
         }
         passed.risks.extend(risk::other_claim(&difference));
     }
-    for redis in &old.roles.redis {
-        let Some(twin) = new.redis(&redis.server) else { continue };
-        passed.risks.extend(risk::lower_memory_limit(
-            redis.memory_limit(old.set),
-            twin.memory_limit(new.set),
-        ));
-        passed.risks.extend(risk::other_image(redis, twin));
+
+    for old_redis in &old.roles.redis {
+        let Some(new_redis) = new.redis(&old_redis.server) else { continue };
+        let old_limit = old_redis.memory_limit(old.set);
+        let new_limit = new_redis.memory_limit(new.set);
+        passed.risks.extend(risk::lower_memory_limit(old_limit, new_limit));
+        passed.risks.extend(risk::other_image(old_redis, new_redis));
     }
-    with_effects(&old, &new, passed)
+    judge_effects(&old, &new, passed)
 }
 
-/// Refuses a change that weakens a server, and adds its risks for the data.
-fn with_effects(old: &Side<'_>, new: &Side<'_>, mut passed: Passed) -> Result<Passed, String> {
-    for server in old.roles.servers() {
-        let twin = new
-            .roles
-            .servers()
-            .find(|twin| is_same(twin, server))
-            .ok_or_else(|| format!("{} would run no server", server.id.workload))?;
-        old.weakened(server, new, twin).map_or(Ok(()), |what| {
-            Err(format!("it would weaken {what} of {}", server.id.workload))
-        })?;
+/// Rejects a change that weakens a server. Otherwise adds its risks for the data to `passed`.
+fn judge_effects(
+    old: &AnalyzedSet<'_>,
+    new: &AnalyzedSet<'_>,
+    mut passed: Passed,
+) -> Result<Passed, String> {
+    for old_server in old.roles.servers() {
+        let workload = &old_server.id.workload;
+        let new_server = new.roles.servers().find(|server| is_same_server(server, old_server));
+        let Some(new_server) = new_server else {
+            return Err(format!("{workload} would run no server"));
+        };
+        if let Some(aspect) = weakened_aspect(old, old_server, new, new_server) {
+            return Err(format!("it would weaken {aspect} of {workload}"));
+        }
     }
-    for redis in &old.roles.redis {
-        let Some(twin) = new.redis(&redis.server) else { continue };
-        if let Some(service) =
-            new.service_for_writes(twin).filter(|_| twin.replicates && !redis.replicates)
-        {
+
+    for old_redis in &old.roles.redis {
+        let Some(new_redis) = new.redis(&old_redis.server) else { continue };
+        let becomes_replica = new_redis.replicates && !old_redis.replicates;
+        if becomes_replica && let Some(service) = new.service_for_writes(new_redis) {
             return Err(format!(
                 "{service} would send writes to replicas, because it selects the pods of {}",
-                twin.server.id.workload
+                new_redis.server.id.workload
             ));
         }
-        passed.risks.extend(
-            risk::lower_maxmemory(old.set, redis, twin)
-                .into_iter()
-                .chain(risk::eviction(redis, twin)),
-        );
-        let workloads =
-            old.set.get(&redis.server.id.workload).zip(new.set.get(&twin.server.id.workload));
-        let conversion = workloads.and_then(risk::stale_file);
-        let of_files = [
-            risk::append_only(redis, twin).filter(|_| conversion.is_none()),
-            risk::other_data([(old.set, redis), (new.set, twin)]),
-        ];
-        if risk::has_no_old_files(old.set, redis, twin) {
-            passed.needless.extend(of_files.iter().chain([&conversion]).flatten().cloned());
-        }
-        passed.other_data.extend(of_files.into_iter().flatten());
-        passed.other_data.extend(workloads.and_then(risk::claim_templates));
-        passed.risks.extend(conversion);
-        passed.preparations.extend(workloads.and_then(strategy_patch));
+        add_data_risks(&mut passed, old.set, old_redis, new.set, new_redis);
     }
     Ok(passed)
 }
 
-fn is_same(one: &Server, other: &Server) -> bool {
-    (&one.id.workload, &one.id.name) == (&other.id.workload, &other.id.name)
+/// Adds the risks and preparations for the data of one Redis.
+fn add_data_risks(
+    passed: &mut Passed,
+    old_set: &Index<'_>,
+    old: &Redis,
+    new_set: &Index<'_>,
+    new: &Redis,
+) {
+    passed.risks.extend(risk::lower_maxmemory(old_set, old, new));
+    passed.risks.extend(risk::eviction(old, new));
+
+    let workloads = old_set.get(&old.server.id.workload).zip(new_set.get(&new.server.id.workload));
+    // A script that converts the snapshot has its own step, instead of the one for `appendonly`.
+    let conversion_step = workloads.and_then(risk::stale_file);
+    let mut file_steps = Vec::new();
+    if conversion_step.is_none() {
+        file_steps.extend(risk::append_only(old, new));
+    }
+    file_steps.extend(risk::other_data(old_set, old, new_set, new));
+    if risk::has_no_old_files(old_set, old, new) {
+        passed.needless_steps.extend_from_slice(&file_steps);
+        passed.needless_steps.extend(conversion_step.clone());
+    }
+
+    passed.other_data.extend(file_steps);
+    passed.other_data.extend(workloads.and_then(risk::claim_templates));
+    passed.risks.extend(conversion_step);
+    passed.preparations.extend(workloads.and_then(strategy_patch));
 }
 
-/// Kustomize names a generated ConfigMap by a hash of its content. This gives each its old name.
+/// Names the first aspect of a server that the change weakens, such as `the login`.
+fn weakened_aspect(
+    old: &AnalyzedSet<'_>,
+    old_server: &Server,
+    new: &AnalyzedSet<'_>,
+    new_server: &Server,
+) -> Option<&'static str> {
+    // `None` for a Sentinel.
+    let redis_pair = old.redis(old_server).zip(new.redis(new_server));
+
+    let loses_password =
+        redis_pair.is_some_and(|(old, new)| old.password.is_some() && new.password.is_none());
+    if loses_password || changes_login_setting(old_server, new_server) {
+        return Some("the login");
+    }
+    if old_server.tls.is_some() && old_server.port != new_server.port {
+        return Some("TLS");
+    }
+    if redis_pair.is_some_and(|(old, new)| persists_less(old, new)) {
+        return Some("the persistence");
+    }
+    if new_server.replicas < old_server.replicas {
+        return Some("the replication");
+    }
+
+    let skips_entry_point = old.uses_entry_point(old_server) && !new.uses_entry_point(new_server);
+    if skips_entry_point || old.security_context(old_server) != new.security_context(new_server) {
+        return Some("the privileges");
+    }
+    None
+}
+
+/// Whether a login setting that the old server has is changed or removed.
+fn changes_login_setting(old: &Server, new: &Server) -> bool {
+    LOGIN_SETTINGS.iter().any(|name| {
+        let old_lines = setting_lines(old, name);
+        !old_lines.is_empty() && old_lines != setting_lines(new, name)
+    })
+}
+
+fn persists_less(old: &Redis, new: &Redis) -> bool {
+    let old_config = &old.server.config;
+    let new_config = &new.server.config;
+    let loses_append_only =
+        old_config.is_on("appendonly", false) && !new_config.is_on("appendonly", false);
+    let loses_snapshots = !old_config.saves().is_empty() && new_config.saves().is_empty();
+    let loses_volume = old.data.volume.outlives_the_pod() && !new.data.volume.outlives_the_pod();
+    let syncs_less = fsync_level(new) < fsync_level(old);
+    loses_append_only || loses_snapshots || loses_volume || syncs_less
+}
+
+/// Ranks `appendfsync`: a higher level syncs more often. An unknown value counts as `no`.
+fn fsync_level(redis: &Redis) -> usize {
+    let value = redis.server.config.value("appendfsync").unwrap_or("everysec");
+    ["no", "everysec", "always"].iter().position(|level| *level == value).unwrap_or(0)
+}
+
+fn is_same_server(left: &Server, right: &Server) -> bool {
+    left.id.workload == right.id.workload && left.id.name == right.id.name
+}
+
+/// Returns `after` with each generated ConfigMap under its old name. Kustomize names such a
+/// ConfigMap by a hash of its content, so a repair renames it.
 fn with_old_names(before: &ManifestSet, after: &ManifestSet) -> ManifestSet {
-    let stem = |object: &Object| {
-        object
-            .name()
-            .rsplit_once('-')
-            .filter(|(_, hash)| hash.len() == 10)
-            .map(|(stem, _)| stem.to_owned())
-    };
     let mut renamed = after.clone();
-    for new in after
-        .of_kind("ConfigMap")
-        .filter(|new| stem(new).is_some() && before.get(&new.key()).is_none())
-    {
-        let Some(old) = before
-            .of_kind("ConfigMap")
-            .find(|old| stem(old) == stem(new) && after.get(&old.key()).is_none())
-        else {
+    for new in after.of_kind("ConfigMap") {
+        let Some(stem) = name_without_hash(new) else { continue };
+        if before.get(&new.key()).is_some() {
             continue;
-        };
-        let mut open: Vec<_> = renamed.objects.iter_mut().map(|object| &mut object.json).collect();
-        while let Some(value) = open.pop() {
-            match value {
-                serde_json::Value::String(name) if name == new.name() => {
-                    old.name().clone_into(name);
-                }
-                serde_json::Value::Array(items) => open.extend(items),
-                serde_json::Value::Object(fields) => open.extend(fields.values_mut()),
-                _ => {}
-            }
+        }
+
+        let predecessor = before
+            .of_kind("ConfigMap")
+            .find(|old| name_without_hash(old) == Some(stem) && after.get(&old.key()).is_none());
+        if let Some(old) = predecessor {
+            replace_strings(&mut renamed, new.name(), old.name());
         }
     }
     renamed
 }
 
-impl Side<'_> {
+/// `None` if the name does not end like one that Kustomize generates.
+fn name_without_hash(object: &Object) -> Option<&str> {
+    let (stem, hash) = object.name().rsplit_once('-')?;
+    (hash.len() == KUSTOMIZE_HASH_LENGTH).then_some(stem)
+}
+
+/// Replaces each string value in the set that equals `from`.
+fn replace_strings(set: &mut ManifestSet, from: &str, to: &str) {
+    let mut pending: Vec<_> = set.objects.iter_mut().map(|object| &mut object.json).collect();
+    while let Some(value) = pending.pop() {
+        match value {
+            Value::String(text) if text == from => to.clone_into(text),
+            Value::Array(items) => pending.extend(items),
+            Value::Object(fields) => pending.extend(fields.values_mut()),
+            _ => {}
+        }
+    }
+}
+
+/// The objects before or after a change, with the servers that they run.
+struct AnalyzedSet<'s> {
+    set: &'s Index<'s>,
+    roles: Roles,
+}
+
+impl<'s> AnalyzedSet<'s> {
+    fn new(set: &'s Index<'s>) -> Self {
+        Self { set, roles: Roles::of_index(set) }
+    }
+
+    /// Returns the Redis that has the workload and the container name of `server`.
     fn redis(&self, server: &Server) -> Option<&Redis> {
-        self.roles.redis.iter().find(|redis| is_same(&redis.server, server))
+        self.roles.redis.iter().find(|redis| is_same_server(&redis.server, server))
     }
 
     fn runs_redis(&self, workload: &ObjectKey) -> bool {
         self.roles.redis.iter().any(|redis| redis.server.id.workload == *workload)
     }
 
-    /// A Service that spreads clients over the pods of this Redis, and offers them no Sentinel.
+    /// Returns a Service that spreads writing clients over the pods of this Redis, and offers them
+    /// no Sentinel.
     fn service_for_writes<'r>(&self, redis: &'r Redis) -> Option<&'r ObjectKey> {
-        let of_sentinels =
-            || self.roles.sentinels.iter().flat_map(|sentinel| &sentinel.server.services);
-        let mut keys = redis
+        redis
             .server
             .services
             .iter()
             .filter(|service| !service.headless)
-            .map(|service| &service.key);
-        keys.find(|key| {
-            !is_for_readers(&key.name) && of_sentinels().all(|service| service.key != **key)
-        })
+            .map(|service| &service.key)
+            .find(|key| !is_for_readers(&key.name) && !self.leads_to_sentinel(key))
     }
 
-    /// The servers of the subject, or behind it, with those that replicate or watch them. All, if
-    /// the subject is none of these.
+    fn leads_to_sentinel(&self, service: &ObjectKey) -> bool {
+        self.roles.sentinels.iter().any(|sentinel| is_behind_service(&sentinel.server, service))
+    }
+
+    /// Returns the servers that the subject runs or leads to, with those that replicate or watch
+    /// them. If the subject is neither a workload nor a Service of a server, returns all servers.
     fn deployment_of(&self, subject: &str) -> Vec<&Server> {
         let is_subject = |server: &&Server| {
             server.id.workload.to_string() == subject
@@ -308,157 +439,149 @@ impl Side<'_> {
         let Some(first) = self.roles.servers().find(is_subject) else {
             return self.roles.servers().collect();
         };
-        let is_near =
-            |server: &&Server| server.id.workload.namespace == first.id.workload.namespace;
-        let follows = |server: &Server| self.redis(server).is_none_or(|redis| redis.replicates);
+
+        let namespace = &first.id.workload.namespace;
+        let (mut members, mut others): (Vec<&Server>, Vec<&Server>) = self
+            .roles
+            .servers()
+            .filter(|server| server.id.workload.namespace == *namespace)
+            .partition(is_subject);
+        while let Some(next) = others.iter().position(|other| self.is_linked(other, &members)) {
+            members.push(others.remove(next));
+        }
+        members
+    }
+
+    /// Whether the server shares a workload with one of `members`, or one may follow the other.
+    fn is_linked(&self, server: &Server, members: &[&Server]) -> bool {
+        members.iter().any(|member| {
+            server.id.workload == member.id.workload
+                || self.may_follow(server, member)
+                || self.may_follow(member, server)
+        })
+    }
+
+    /// Whether `follower` is a replica or a Sentinel that may have this master.
+    fn may_follow(&self, follower: &Server, master: &Server) -> bool {
+        let is_master = self.redis(follower).is_some_and(|redis| !redis.replicates);
+        if is_master {
+            return false;
+        }
+
         // A script may choose the master, so a follower that names no Redis of the set may belong
         // to any.
-        let may_follow = |follower: &Server, master: &Server| {
-            follows(follower)
-                && (follower.names_as_master(master)
-                    || !self
-                        .roles
-                        .redis
-                        .iter()
-                        .any(|redis| follower.names_as_master(&redis.server)))
-        };
-        let (mut own, mut rest): (Vec<_>, Vec<_>) =
-            self.roles.servers().filter(is_near).partition(is_subject);
-        let is_linked = |one: &Server, other: &Server| {
-            one.id.workload == other.id.workload || may_follow(one, other) || may_follow(other, one)
-        };
-        while let Some(next) =
-            rest.iter().position(|server| own.iter().any(|known| is_linked(server, known)))
-        {
-            own.push(rest.remove(next));
-        }
-        own
+        follower.names_as_master(master)
+            || !self.roles.redis.iter().any(|redis| follower.names_as_master(&redis.server))
     }
 
     /// Whether the object is a workload, a Service or a claim of these servers.
     fn belongs_to(&self, servers: &[&Server], key: &ObjectKey) -> bool {
         servers.iter().any(|server| {
-            let is_claim =
-                |redis: &Redis| matches!(&redis.data.volume, crate::manifest::roles::Volume::Claim { name, .. } if *name == key.name);
             server.id.workload == *key
-                || server.services.iter().any(|service| service.key == *key)
-                || key.kind == "PersistentVolumeClaim" && self.redis(server).is_some_and(is_claim)
+                || is_behind_service(server, key)
+                || self.stores_data_on(server, key)
         })
     }
 
-    /// All that decides what a container does. Of its mounted files only those count that it reads
-    /// as a server, if it is one.
-    fn input(&self, container: &Container<'_>) -> String {
+    fn stores_data_on(&self, server: &Server, claim: &ObjectKey) -> bool {
+        let Some(redis) = self.redis(server) else { return false };
+        claim.kind == "PersistentVolumeClaim"
+            && matches!(&redis.data.volume, Volume::Claim { name, .. } if *name == claim.name)
+    }
+
+    /// Returns a text that covers all that decides what a container does: its spec, and either its
+    /// settings if it is a server, or else the mounted files that it reads.
+    fn fingerprint(&self, container: &Container<'_>) -> String {
+        let workload = container.workload.object.key();
         let server = self.roles.servers().find(|server| {
-            server.id.workload == container.workload.object.key()
-                && server.id.pointer == container.pointer
+            server.id.workload == workload && server.id.pointer == container.pointer
         });
-        let settings = server.map(|server| {
-            server.config.names().map(|name| (name, values(server, name))).collect::<Vec<_>>()
-        });
-        // A sidecar often mounts the whole ConfigMap of its Redis. Any other container mounts a
-        // file to read it.
-        let is_sidecar = self
-            .roles
-            .servers()
-            .any(|server| server.id.workload == container.workload.object.key());
-        let start =
-            ["command", "args", "env"].map(|field| container.json[field].to_string()).concat();
-        let is_config =
-            |name: &str| name == "sentinel.conf" || products::is_redis_with(name, ".conf");
-        let is_shared = |path: &String| {
-            is_sidecar || path.rsplit_once('/').is_some_and(|(_, name)| is_config(name))
-        };
-        let is_read =
-            |path: &String| server.is_none() && (!is_shared(path) || start.contains(path));
-        let files: Vec<String> = self
-            .set
-            .mounted_files(container)
-            .into_iter()
-            .filter(|file| is_read(&file.path))
-            .map(|file| file.content)
-            .collect();
+
+        let settings = server.map(all_setting_lines);
+        let files = if server.is_some() { Vec::new() } else { self.files_read_by(container) };
         format!("{}{settings:?}{files:?}", container.json)
     }
 
-    fn container(&self, server: &Server) -> Option<Container<'_>> {
-        Workload::of(self.set.get(&server.id.workload)?)?
-            .containers()
-            .find(|container| container.pointer == server.id.pointer)
+    /// Returns the content of the mounted files that a container, which is no server, may read.
+    fn files_read_by(&self, container: &Container<'_>) -> Vec<String> {
+        let workload = container.workload.object.key();
+        let is_sidecar = self.roles.servers().any(|server| server.id.workload == workload);
+        let start =
+            ["command", "args", "env"].map(|field| container.json[field].to_string()).concat();
+
+        let mut contents = Vec::new();
+        for file in self.set.mounted_files(container) {
+            // A sidecar often mounts the whole ConfigMap of its Redis. Any other container mounts a
+            // file to read it, unless that is the config file of a server.
+            let may_be_unused = is_sidecar || is_server_config(&file.path);
+            if !may_be_unused || start.contains(&file.path) {
+                contents.push(file.content);
+            }
+        }
+        contents
+    }
+
+    fn container_of(&self, server: &Server) -> Option<Container<'s>> {
+        let workload = Workload::of(self.set.get(&server.id.workload)?)?;
+        workload.containers().find(|container| container.pointer == server.id.pointer)
+    }
+
+    fn container_named(&self, workload: &ObjectKey, name: &str) -> Option<Container<'s>> {
+        let workload = Workload::of(self.set.get(workload)?)?;
+        workload.containers().find(|container| container.name() == name)
+    }
+
+    fn security_context(&self, server: &Server) -> Option<Value> {
+        self.container_of(server).map(|container| container.json["securityContext"].clone())
     }
 
     /// Whether the server starts through its image's entry point, which gives up root and loads
     /// modules.
     fn uses_entry_point(&self, server: &Server) -> bool {
-        self.container(server).is_some_and(|container| {
-            container.json["command"].is_null()
-                || container.json["command"].to_string().contains("docker-entrypoint.sh")
-        })
-    }
-
-    fn weakened(&self, server: &Server, new: &Side<'_>, twin: &Server) -> Option<&'static str> {
-        let persists = |redis: &Redis| {
-            let config = &redis.server.config;
-            let fsync = ["no", "everysec", "always"]
-                .iter()
-                .position(|level| *level == config.value("appendfsync").unwrap_or("everysec"));
-            [
-                config.is_on("appendonly", false),
-                !config.saves().is_empty(),
-                redis.data.volume.outlives_the_pod(),
-                fsync > Some(0),
-                fsync > Some(1),
-            ]
-        };
-        let is_less = |(old, new): (&Redis, &Redis)| {
-            persists(old).into_iter().zip(persists(new)).any(|(old, new)| old && !new)
-        };
-        let redis = self.redis(server).zip(new.redis(twin));
-        let is_changed = |name: &&str| {
-            !values(server, name).is_empty() && values(server, name) != values(twin, name)
-        };
-        let context = |side: &Side<'_>, server| {
-            side.container(server).map(|container| container.json["securityContext"].clone())
-        };
-        [
-            (
-                "the login",
-                LOGIN.iter().any(is_changed)
-                    || redis
-                        .is_some_and(|(old, new)| old.password.is_some() && new.password.is_none()),
-            ),
-            ("TLS", server.tls.is_some() && server.port != twin.port),
-            ("the persistence", redis.is_some_and(is_less)),
-            ("the replication", twin.replicas < server.replicas),
-            (
-                "the privileges",
-                self.uses_entry_point(server) && !new.uses_entry_point(twin)
-                    || context(self, server) != context(new, twin),
-            ),
-        ]
-        .into_iter()
-        .find_map(|(what, is_weaker)| is_weaker.then_some(what))
+        let Some(container) = self.container_of(server) else { return false };
+        let command = &container.json["command"];
+        command.is_null() || command.to_string().contains("docker-entrypoint.sh")
     }
 }
 
-fn values<'s>(server: &'s Server, name: &str) -> Vec<&'s Vec<String>> {
+fn is_behind_service(server: &Server, service: &ObjectKey) -> bool {
+    server.services.iter().any(|port| port.key == *service)
+}
+
+/// Whether the file is named like the config file of a Redis or a Sentinel.
+fn is_server_config(path: &str) -> bool {
+    let Some((_, name)) = path.rsplit_once('/') else { return false };
+    name == "sentinel.conf" || products::is_redis_with(name, ".conf")
+}
+
+/// The words of each line that sets one setting.
+type SettingLines<'s> = Vec<&'s Vec<String>>;
+
+fn setting_lines<'s>(server: &'s Server, name: &str) -> SettingLines<'s> {
     server.config.settings(name).iter().map(|setting| &setting.values).collect()
 }
 
+fn all_setting_lines(server: &Server) -> Vec<(&str, SettingLines<'_>)> {
+    server.config.names().map(|name| (name, setting_lines(server, name))).collect()
+}
+
+/// Returns the step that a Deployment needs if it changes to the strategy `Recreate`.
 fn strategy_patch((old, new): (&Object, &Object)) -> Option<String> {
     let recreates = |object: &Object| object.str_at("/spec/strategy/type") == Some("Recreate");
+    if recreates(old) || !recreates(new) {
+        return None;
+    }
+
     let patch = r#"'[{"op":"replace","path":"/spec/strategy","value":{"type":"Recreate"}}]'"#;
     let namespace = if old.namespace() == "default" {
         String::new()
     } else {
         format!(" --namespace {}", old.namespace())
     };
-    (!recreates(old) && recreates(new)).then(|| {
-        format!(
-            "The Deployment needs the strategy `Recreate`. Server-side apply, as in Flux, refuses \
-             that while the live one has its default `rollingUpdate`. Run once: kubectl patch \
-             deployment {}{namespace} --type json -p {patch}",
-            old.name()
-        )
-    })
+    Some(format!(
+        "The Deployment needs the strategy `Recreate`. Server-side apply, as in Flux, refuses \
+         that while the live one has its default `rollingUpdate`. Run once: kubectl patch \
+         deployment {}{namespace} --type json -p {patch}",
+        old.name()
+    ))
 }

@@ -1,5 +1,9 @@
 //! Finds the values with which a chart renders the repair of a finding. Reports print them, and
 //! `fix` writes them.
+//!
+//! The search applies the rule's repair to the rendered objects to learn which results are wanted.
+//! It then renders the chart with guessed values, until the chart has these results, changes
+//! nothing else, and passes the guard.
 
 #[cfg(test)]
 mod tests;
@@ -17,6 +21,7 @@ use crate::{
     },
     manifest::{
         Change, Edit, InForce, Index, Object, Place, Proven, Releases, Searches, Workload, pointer,
+        roles::Server,
     },
     rules::{
         Category, Facts, category,
@@ -28,125 +33,144 @@ use crate::{
 use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The most renderings for one wanted change.
+/// The most guesses that are tried for one wanted change.
 const MOST_GUESSES: usize = 16;
-/// How often values are confirmed if the templates of Redis depend on chance.
+/// How often the chart is rendered again if the templates of Redis depend on chance.
 const CONFIRMATIONS: usize = 8;
 
-/// Adds the values to the advice. Returns the line in the user's files that they change.
+/// Adds chart values to the advice of a finding. Returns the line in the user's files that they
+/// change, or `None` if there is no such line or no values were found.
 pub(crate) async fn advise_values(
     facts: &Facts<'_>,
     releases: &Releases,
     finding: &mut Finding,
     redactor: &Redactor,
 ) -> Option<Place> {
-    let applied = workload(facts, finding).filter(|_| is_advised(finding))?;
-    let values = releases.values_for(applied)?;
+    if !is_advised(finding) {
+        return None;
+    }
+    let values = releases.values_for(workload(facts, finding)?)?;
+
+    // The result of a search is cached, unless the search ran out of time.
     let mut searches = values.searches().await;
     let fix = finding.fix.as_ref()?;
     let key = format!("{} {} {:?} {:?}", finding.id, finding.subject, fix.kind, fix.corrections);
     if !searches.found.contains_key(&key) && !searches.budget.is_exhausted {
         searches.budget.resume();
-        let found = Box::pin(search(facts, &values, finding, &mut searches)).await;
+        let result = Box::pin(search(facts, &values, finding, &mut searches)).await;
         searches.budget.end_step();
         if !searches.budget.is_exhausted {
-            searches.found.insert(key.clone(), found);
+            searches.found.insert(key.clone(), result);
         }
     }
-    let Some(found) = searches.found.get(&key).cloned() else {
-        finding
-            .fix
-            .as_mut()?
-            .text
+
+    let Some(result) = searches.found.get(&key).cloned() else {
+        let fix = finding.fix.as_mut()?;
+        fix.text
             .push_str(" The search for the chart's values ran out of time; `fix` searches longer.");
         return None;
     };
-    print(found?, &values, finding, redactor)
+    print(result?, &values, finding, redactor)
 }
 
+/// Writes proven values and their cautions into the advice. Returns the line in the user's files
+/// that they change.
 fn print(
-    found: Proven,
+    proven: Proven,
     values: &InForce<'_>,
     finding: &mut Finding,
     redactor: &Redactor,
 ) -> Option<Place> {
-    let (Proven { changes, risks, preparations }, fix) = (found, finding.fix.as_mut()?);
-    let (yaml, key) =
-        (values.to_paste(&changes), pointer::dotted(&Value::Null, &changes.first()?.0));
+    let Proven { changes, risks, preparations } = proven;
+    let fix = finding.fix.as_mut()?;
+    let yaml = values.to_paste(&changes);
+    let (first_pointer, _) = changes.first()?;
+    let key = pointer::dotted(&Value::Null, first_pointer);
+
     fix.caution(risks, preparations);
     // Pasted without its password, the value would change the login.
-    if redactor.source(&yaml) == yaml {
-        fix.values = Some(yaml);
-    } else {
+    let holds_password = redactor.source(&yaml) != yaml;
+    if holds_password {
         fix.text.push_str(&format!(
             " Do that in the value `{key}` and keep its other lines. It holds a password, so it \
              is not shown."
         ));
+    } else {
+        fix.values = Some(yaml);
     }
     finding.values_key = Some(key);
     values.place(&changes)
 }
 
-/// The same values as edits of the user's files.
+/// Returns the edits of the user's files that set the values for a finding. `None` if the workload
+/// comes from no chart, or no values were found.
 pub(super) async fn edits(
     facts: &Facts<'_>,
     releases: &Releases,
     finding: &Finding,
 ) -> Option<Vec<Edit>> {
     let values = releases.values_for(workload(facts, finding)?)?;
-    values
-        .edits(&Box::pin(search(facts, &values, finding, &mut Searches::default())).await?.changes)
+    let mut searches = Searches::default();
+    let proven = Box::pin(search(facts, &values, finding, &mut searches)).await?;
+    values.edits(&proven.changes)
 }
 
+/// Returns the workload of the server that the finding is about, as it is applied to the cluster.
 fn workload<'a>(facts: &Facts<'a>, finding: &Finding) -> Option<&'a Object> {
     facts.set.get(&facts.server(&finding.subject, "").id.workload)
 }
 
+/// Searches for values that repair the finding. `None` if none are found.
 async fn search(
     facts: &Facts<'_>,
     values: &InForce<'_>,
     finding: &Finding,
     searches: &mut Searches,
 ) -> Option<Proven> {
-    let (applied, before) = (workload(facts, finding)?, Rendering::of(values.set.clone()));
+    // Kustomize may rename the workload, and the search works on the chart's own output.
+    let applied = workload(facts, finding)?;
+    let before = Rendering::of(values.set.clone());
     let finding = &Finding {
         subject: finding.subject.replace(&applied.key().to_string(), &values.key.to_string()),
         ..finding.clone()
     };
+
     let unchanged = || Proposal { edits: Vec::new(), after: values.set.clone() };
     let Proposal { edits, after } =
         Proposal::of(&values.set, facts, finding).unwrap_or_else(unchanged);
-    let needs_claim = category(&finding.id) == Category::NoVolume
-        || finding.id == empty_master_wipes_replicas::RULE.id && !edits.is_empty();
     let repaired = Rendering::of(after);
-    let mut wanted =
-        Wanted::of(&before, &repaired, before.redis(&values.key).filter(|_| needs_claim));
+
+    let needs_claim = category(&finding.id) == Category::NoVolume
+        || (finding.id == empty_master_wipes_replicas::RULE.id && !edits.is_empty());
+    let redis_without_claim = if needs_claim { before.redis(&values.key) } else { None };
+    let mut wanted = Wanted::of(&before, &repaired, redis_without_claim);
     if finding.id == out_of_memory::RULE.id {
         wanted.spare_other_sizes(&before, &values.key);
     }
-    let mut errors = &errors(facts, &before) | &errors(facts, &repaired);
-    errors.remove(&(finding.id.clone(), finding.subject.clone()));
-    let search = Search { facts, values, finding, before, wanted, errors };
+
+    let mut tolerated_errors = predicted_errors(facts, &before);
+    tolerated_errors.extend(predicted_errors(facts, &repaired));
+    tolerated_errors.remove(&(finding.id.clone(), finding.subject.clone()));
+
+    let search = ValueSearch { facts, values, finding, before, wanted, tolerated_errors };
     if search.wanted.wants.is_empty() || search.is_patched(applied) {
         return None;
     }
+
     let templates =
         values.templates(with_references(&Index::of(&values.set), values.set.get(&values.key)));
-    let found =
-        search.run(&Candidates::new(values, &templates, &edits, &repaired.set), searches).await?;
-    for _ in
-        (0..CONFIRMATIONS).filter(|_| templates.iter().any(|(_, text)| depends_on_chance(text)))
-    {
-        values
-            .render_again(&found.changes, searches)
-            .await
-            .filter(|again| again.differences(&found.after.set).is_empty())?;
+    let candidates = Candidates::new(values, &templates, &edits, &repaired.set);
+    let accepted = search.run(&candidates, searches).await?;
+
+    let is_random = templates.iter().any(|(_, text)| depends_on_chance(text));
+    if is_random && !search.is_reproducible(&accepted, searches).await {
+        return None;
     }
-    Some(search.proven(found))
+    Some(search.with_rollout_steps(accepted))
 }
 
-/// The ids and subjects of the errors that the rules predict.
-fn errors(facts: &Facts<'_>, rendering: &Rendering) -> BTreeSet<(String, String)> {
+/// Returns the id and the subject of each error that the rules predict.
+fn predicted_errors(facts: &Facts<'_>, rendering: &Rendering) -> BTreeSet<(String, String)> {
     let findings = check(&Index::of(&rendering.set), &rendering.roles, |_| facts.usage.clone());
     findings
         .into_iter()
@@ -155,7 +179,7 @@ fn errors(facts: &Facts<'_>, rendering: &Rendering) -> BTreeSet<(String, String)
         .collect()
 }
 
-/// Whether a template draws anything but a password.
+/// Whether a template uses a random value or the time for anything but a password.
 fn depends_on_chance(template: &str) -> bool {
     let lines = template
         .lines()
@@ -168,171 +192,187 @@ fn depends_on_chance(template: &str) -> bool {
     words.any(|word| word.starts_with("rand") || ["uuidv4", "shuffle", "now"].contains(&word))
 }
 
-struct Search<'a> {
+/// The search for the values that repair one finding.
+struct ValueSearch<'a> {
     facts: &'a Facts<'a>,
     values: &'a InForce<'a>,
     finding: &'a Finding,
+    /// The chart's output with the user's present values.
     before: Rendering,
     wanted: Wanted,
     /// The errors that may stay: those that are no fault of new values, except the finding itself.
-    errors: BTreeSet<(String, String)>,
+    tolerated_errors: BTreeSet<(String, String)>,
 }
 
 /// Values that passed the guard.
-struct Found {
+struct AcceptedValues {
     changes: Vec<Change>,
+    /// The chart's output with these values.
     after: Rendering,
     passed: Passed,
 }
 
-impl Search<'_> {
-    /// Whether a patch decides what is wanted, so that no value can.
+impl ValueSearch<'_> {
+    /// Whether a patch of the chart's output decides a wanted result, so that no value can.
+    /// `applied` is the workload after all patches.
     fn is_patched(&self, applied: &Object) -> bool {
-        let Some(own) = self.values.set.get(&self.values.key) else { return true };
-        let starts = |object| {
-            let containers =
-                Workload::of(object).into_iter().flat_map(|workload| workload.containers());
-            containers
-                .map(|container| (&container.json["command"], &container.json["args"]))
-                .collect::<Vec<_>>()
-        };
+        let Some(rendered) = self.values.set.get(&self.values.key) else { return true };
         let mut servers =
             self.before.roles.servers().filter(|server| server.id.workload == self.values.key);
+
         self.wanted.wants.iter().any(|want| match want {
-            Want::Claim(..) => false,
+            Want::Claim { .. } => false,
             Want::Field(field) => {
-                field.key == self.values.key && applied.at(&field.pointer) != own.at(&field.pointer)
+                field.key == self.values.key
+                    && applied.at(&field.pointer) != rendered.at(&field.pointer)
             }
-            Want::Setting(key, _) => {
-                let value = |server| settings(server).remove(&key.name);
-                !starts(own).iter().all(|start| starts(applied).contains(start))
-                    || servers.any(|server| {
-                        value(server)
-                            != value(self.facts.server(&applied.key().to_string(), &server.id.name))
-                    })
+            Want::Setting { key, .. } => {
+                is_start_patched(rendered, applied)
+                    || servers.any(|server| self.is_setting_patched(server, applied, &key.name))
             }
         })
     }
 
-    /// A claim helps even if the chart has no value for a field that should come with it.
+    /// Whether a setting of a server in the chart's output has another value in `applied`.
+    fn is_setting_patched(&self, server: &Server, applied: &Object, name: &str) -> bool {
+        let applied_server = self.facts.server(&applied.key().to_string(), &server.id.name);
+        settings(server).get(name) != settings(applied_server).get(name)
+    }
+
+    /// Whether the search may succeed without this result. A claim helps even if the chart has no
+    /// value for a field that should come with it.
     fn is_optional(&self, want: &Want) -> bool {
         self.wanted.has_claim() && matches!(want, Want::Field(_))
     }
 
     /// Adds values for one want after the other.
-    async fn run(&self, candidates: &Candidates<'_>, searches: &mut Searches) -> Option<Found> {
-        let mut found: Option<Found> = None;
+    async fn run(
+        &self,
+        candidates: &Candidates<'_>,
+        searches: &mut Searches,
+    ) -> Option<AcceptedValues> {
+        let mut accepted: Option<AcceptedValues> = None;
         for want in &self.wanted.wants {
-            let chosen = found.as_ref().map(|found| found.changes.clone()).unwrap_or_default();
-            let mut guesses = candidates.of(want, &chosen).into_iter().take(MOST_GUESSES);
-            while !found.as_ref().is_some_and(|found| found.after.has(want)) {
-                match guesses.next() {
-                    Some(guess) if guess.iter().any(|(at, _)| self.values.is_indirect(at)) => {}
-                    Some(guess) => {
-                        let kept = chosen
-                            .iter()
-                            .filter(|(at, _)| guess.iter().all(|(other, _)| at != other));
-                        let changes: Vec<Change> = kept.chain(&guess).cloned().collect();
-                        let Some(all) = self.attempt(want, changes, searches).await else {
-                            continue;
-                        };
-                        // A value that all servers read makes those for single servers needless.
-                        let may_suffice =
-                            matches!(want, Want::Setting(..)) && all.changes.len() > guess.len();
-                        let alone = if may_suffice {
-                            self.attempt(want, guess, searches).await
-                        } else {
-                            None
-                        };
-                        let suffices = |alone: &Found| {
-                            self.wanted
-                                .wants
-                                .iter()
-                                .all(|want| alone.after.has(want) || !all.after.has(want))
-                        };
-                        found = Some(alone.filter(suffices).unwrap_or(all));
-                    }
-                    None if self.is_optional(want) => break,
-                    None => return None,
-                }
+            let chosen = match &accepted {
+                Some(so_far) if so_far.after.has(want) => continue,
+                Some(so_far) => so_far.changes.clone(),
+                None => Vec::new(),
+            };
+            match self.try_guesses(want, &chosen, candidates, searches).await {
+                Some(extended) => accepted = Some(extended),
+                None if self.is_optional(want) => {}
+                None => return None,
             }
         }
-        let is_complete = |found: &Found| {
-            self.wanted.wants.iter().all(|want| found.after.has(want) || self.is_optional(want))
-        };
-        found.filter(|found| is_complete(found) && self.adds_no_error(&found.after))
+
+        // A later value may have undone an earlier one.
+        let accepted = accepted?;
+        let is_complete =
+            self.wanted.wants.iter().all(|want| accepted.after.has(want) || self.is_optional(want));
+        (is_complete && self.adds_no_error(&accepted.after)).then_some(accepted)
+    }
+
+    /// Tries the guesses for one want on top of the `chosen` values, until one is accepted.
+    async fn try_guesses(
+        &self,
+        want: &Want,
+        chosen: &[Change],
+        candidates: &Candidates<'_>,
+        searches: &mut Searches,
+    ) -> Option<AcceptedValues> {
+        for guess in candidates.of(want, chosen).into_iter().take(MOST_GUESSES) {
+            if guess.iter().any(|(at, _)| self.values.is_indirect(at)) {
+                continue;
+            }
+            let changes = merge_changes(chosen, &guess);
+            let Some(combined) = self.attempt(want, changes, searches).await else { continue };
+
+            // A value that all servers read makes those for single servers needless.
+            let may_suffice_alone =
+                matches!(want, Want::Setting { .. }) && combined.changes.len() > guess.len();
+            if may_suffice_alone
+                && let Some(alone) = self.attempt(want, guess, searches).await
+                && self.achieves_as_much(&alone.after, &combined.after)
+            {
+                return Some(alone);
+            }
+            return Some(combined);
+        }
+        None
+    }
+
+    /// Whether `rendering` has each wanted result that `other` has.
+    fn achieves_as_much(&self, rendering: &Rendering, other: &Rendering) -> bool {
+        self.wanted.wants.iter().all(|want| rendering.has(want) || !other.has(want))
     }
 
     fn adds_no_error(&self, after: &Rendering) -> bool {
-        // A claim uncovers what was lost with the pod anyway.
+        // A claim only uncovers the loss of data that was lost with the pod anyway.
         let is_uncovered =
             |id: &str| self.wanted.has_claim() && category(id) == Category::NoAppendOnlyFile;
-        errors(self.facts, after).difference(&self.errors).all(|(id, _)| is_uncovered(id))
+        let errors = predicted_errors(self.facts, after);
+        errors.difference(&self.tolerated_errors).all(|(id, _)| is_uncovered(id))
     }
 
+    /// Renders the chart with these changes. `None` unless the output has the wanted result, has no
+    /// other effects, and passes the guard.
     async fn attempt(
         &self,
         want: &Want,
         changes: Vec<Change>,
         searches: &mut Searches,
-    ) -> Option<Found> {
+    ) -> Option<AcceptedValues> {
         let after = Rendering::of(self.values.render(&changes, searches).await?);
-        let is_switch = self.wanted.has_claim()
-            || matches!(want, Want::Setting(key, _) if key.name == "appendonly")
-                && changes.iter().all(|(_, value)| value.is_boolean());
-        let refusals =
-            |side: &Rendering| side.set.objects.iter().flat_map(Object::refusals).count();
+
+        let wants_append_only =
+            matches!(want, Want::Setting { key, .. } if key.name == "appendonly");
+        let sets_only_booleans = changes.iter().all(|(_, value)| value.is_boolean());
+        let is_switch = self.wanted.has_claim() || (wants_append_only && sets_only_booleans);
         let is_right = after.has(want)
             && self.wanted.explains(&self.before, &after, is_switch)
-            && refusals(&after) <= refusals(&self.before);
-        let passed = is_right
-            .then(|| guard::judge(&self.before.set, &after.set, &self.finding.subject))?
-            .ok()?;
-        Some(Found { changes, after, passed })
+            && count_refusals(&after) <= count_refusals(&self.before);
+        if !is_right {
+            return None;
+        }
+
+        let passed = guard::judge(&self.before.set, &after.set, &self.finding.subject).ok()?;
+        Some(AcceptedValues { changes, after, passed })
     }
 
-    fn proven(&self, Found { changes, after, passed }: Found) -> Proven {
-        let (mut risks, mut preparations, key) =
-            (passed.cautions(), passed.preparations, &self.values.key);
-        let appends = |side: &Rendering| {
-            side.redis(key).is_some_and(|redis| redis.server.config.is_on("appendonly", false))
-        };
-        if let Some(redis) = self.before.redis(key).filter(|_| !self.wanted.has_claim()) {
-            let saves = !redis.server.config.saves().is_empty()
-                && self.finding.id != grace_period_too_short::RULE.id;
-            if !redis.data.volume.outlives_the_pod() {
-                risks.push(
-                    "The upgrade replaces the pod, and no volume keeps its data. Copy the data \
-                     first."
-                        .into(),
-                );
-            } else if !saves && !appends(&after) {
-                risks.push(
-                    "The upgrade restarts Redis, which may not save. Stop the writes and run \
-                     `SAVE` first."
-                        .into(),
-                );
+    /// Whether the chart renders the same objects with these values each time.
+    async fn is_reproducible(&self, accepted: &AcceptedValues, searches: &mut Searches) -> bool {
+        for _ in 0..CONFIRMATIONS {
+            let Some(again) = self.values.render_again(&accepted.changes, searches).await else {
+                return false;
+            };
+            if !again.differences(&accepted.after.set).is_empty() {
+                return false;
             }
         }
-        if self
-            .before
-            .set
-            .differences(&after.set)
+        true
+    }
+
+    /// Returns the values with the risks and preparations of the Helm upgrade that applies them.
+    fn with_rollout_steps(&self, accepted: AcceptedValues) -> Proven {
+        let AcceptedValues { changes, after, passed } = accepted;
+        let mut risks = passed.cautions();
+        risks.extend(self.restart_risk(&after).map(str::to_owned));
+
+        let mut preparations = passed.preparations;
+        let differences = self.before.set.differences(&after.set);
+        let changes_only_config = differences
             .iter()
-            .all(|field| ["ConfigMap", "Secret"].contains(&field.key.kind.as_str()))
-        {
-            preparations.push(
-                "Restart the pods after the upgrade: the chart does not restart them for a new \
-                 config file."
-                    .into(),
-            );
+            .all(|field| ["ConfigMap", "Secret"].contains(&field.key.kind.as_str()));
+        if changes_only_config {
+            let step = "Restart the pods after the upgrade: the chart does not restart them for a \
+                        new config file.";
+            preparations.push(step.into());
         }
+
         for want in self.wanted.wants.iter().filter(|want| !after.has(want)) {
             let Want::Field(field) = want else { continue };
-            let (name, value) = (
-                pointer::dotted(&Value::Null, &field.pointer),
-                field.after.clone().unwrap_or_default(),
-            );
+            let name = pointer::dotted(&Value::Null, &field.pointer);
+            let value = field.after.clone().unwrap_or_default();
             preparations.push(format!(
                 "On a claim Redis also needs `{name}: {value}`. No value sets that, so patch the \
                  chart's output."
@@ -340,4 +380,56 @@ impl Search<'_> {
         }
         Proven { changes, risks, preparations }
     }
+
+    /// Returns a warning if the upgrade may lose data by restarting Redis.
+    fn restart_risk(&self, after: &Rendering) -> Option<&'static str> {
+        if self.wanted.has_claim() {
+            return None;
+        }
+        let redis = self.before.redis(&self.values.key)?;
+        if !redis.data.volume.outlives_the_pod() {
+            return Some(
+                "The upgrade replaces the pod, and no volume keeps its data. Copy the data first.",
+            );
+        }
+
+        let saves_at_stop = !redis.server.config.saves().is_empty()
+            && self.finding.id != grace_period_too_short::RULE.id;
+        let has_append_only_file = after
+            .redis(&self.values.key)
+            .is_some_and(|redis| redis.server.config.is_on("appendonly", false));
+        if saves_at_stop || has_append_only_file {
+            return None;
+        }
+        Some(
+            "The upgrade restarts Redis, which may not save. Stop the writes and run `SAVE` first.",
+        )
+    }
+}
+
+/// Returns the `chosen` changes and then the guess, which replaces changes of the same values.
+fn merge_changes(chosen: &[Change], guess: &[Change]) -> Vec<Change> {
+    let mut changes = chosen.to_vec();
+    changes.retain(|(at, _)| guess.iter().all(|(guessed_at, _)| at != guessed_at));
+    changes.extend_from_slice(guess);
+    changes
+}
+
+/// Counts the reasons for which the API server would refuse these objects.
+fn count_refusals(rendering: &Rendering) -> usize {
+    rendering.set.objects.iter().flat_map(Object::refusals).count()
+}
+
+/// Whether the `command` and `args` of a rendered container are missing in the applied workload.
+fn is_start_patched(rendered: &Object, applied: &Object) -> bool {
+    let applied_starts = commands_and_args(applied);
+    !commands_and_args(rendered).iter().all(|start| applied_starts.contains(start))
+}
+
+fn commands_and_args(object: &Object) -> Vec<(&Value, &Value)> {
+    let Some(workload) = Workload::of(object) else { return Vec::new() };
+    workload
+        .containers()
+        .map(|container| (&container.json["command"], &container.json["args"]))
+        .collect()
 }
